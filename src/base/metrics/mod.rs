@@ -36,7 +36,7 @@ pub mod replication;
 pub mod requests;
 mod samples;
 pub mod share;
-mod stripe;
+pub(crate) mod stripe;
 pub mod topics;
 
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! Which bytes of a segment were written so recently that they are still in the page cache. That saves readers at
 //! the end of a busy log a system call.
 
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Instant;
+
+use rustix::time::{ClockId, clock_gettime};
 
 /// Even a small page cache keeps pages this long, because they must be written first.
 const CACHED_MS: u64 = 200;
@@ -42,8 +42,8 @@ impl RecentWrites {
     }
 }
 
-/// Begins so late that the time 0 is long ago.
+/// Begins so late that the time 0 is long ago. Every append asks, and the coarse clock is much cheaper.
 fn now_ms() -> u64 {
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    START.elapsed().as_millis() as u64 + BUSY_MS
+    let now = clock_gettime(ClockId::MonotonicCoarse);
+    now.tv_sec as u64 * 1000 + now.tv_nsec as u64 / 1_000_000 + BUSY_MS
 }

@@ -10,14 +10,15 @@ use std::sync::atomic::{
 };
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{self, Thread};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::runtime::Handle;
 
+use crate::metrics::stripe::{STRIPES, Stripe};
 use crate::tasks::{Reserve, spawn_vital_thread, step_aside, workers};
 
-/// A call that takes this long makes its directory slow. It is also the interval of the checks.
-const SLOW_CALL: Duration = Duration::from_millis(25);
+/// A call that lasts from one check to the next makes its directory slow.
+const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 /// A directory stays slow for this many checks.
 const SLOW_CHECKS: u64 = 5;
 /// The thread sleeps after this many checks without a call.
@@ -36,12 +37,19 @@ pub(super) struct Watchdog {
 
 #[derive(Default)]
 struct Directory {
+    calls: [Calls; STRIPES],
+    /// The number of the check at which it counts as fast again.
+    slow_until: AtomicU64,
+}
+
+/// The calls of one thread, or of all that share the last stripe. They have their own cache line.
+#[derive(Default)]
+#[repr(align(128))]
+struct Calls {
     begun: AtomicU64,
     ended: AtomicU64,
     /// The value of `begun` at the last check.
     checked: AtomicU64,
-    /// The number of the check at which it counts as fast again.
-    slow_until: AtomicU64,
 }
 
 /// What has happened since the last check.
@@ -50,6 +58,21 @@ enum Activity {
     Idle,
     Calls,
     Stuck,
+}
+
+impl Calls {
+    fn check(&self) -> Activity {
+        let ended = self.ended.load(Relaxed);
+        let begun = self.begun.load(SeqCst);
+        let before = self.checked.swap(begun, Relaxed);
+        if ended < before {
+            Activity::Stuck
+        } else if begun > before {
+            Activity::Calls
+        } else {
+            Activity::Idle
+        }
+    }
 }
 
 impl Watchdog {
@@ -77,23 +100,20 @@ impl Watchdog {
             return call();
         }
         let directory = &self.directories[directory];
-        directory.begun.fetch_add(1, SeqCst);
+        let calls = &directory.calls[Stripe::of_this_thread().index()];
+        calls.begun.fetch_add(1, SeqCst);
         if self.is_asleep.load(SeqCst) {
             self.wake();
         }
-        let timed = || {
-            let begin = Instant::now();
+        let counted = || {
             let result = call();
-            if begin.elapsed() >= SLOW_CALL {
-                self.set_slow(directory);
-            }
-            directory.ended.fetch_add(1, Relaxed);
+            calls.ended.fetch_add(1, Relaxed);
             result
         };
         if !self.begin_direct(directory) {
-            return step_aside(timed);
+            return step_aside(counted);
         }
-        let result = timed();
+        let result = counted();
         self.direct.fetch_sub(1, Relaxed);
         result
     }
@@ -119,15 +139,15 @@ impl Watchdog {
         self.checks.fetch_add(1, Relaxed);
         let mut activity = Activity::Idle;
         for directory in &self.directories {
-            let ended = directory.ended.load(Relaxed);
-            let begun = directory.begun.load(SeqCst);
-            let before = directory.checked.swap(begun, Relaxed);
-            if ended < before {
+            let own = directory
+                .calls
+                .iter()
+                .map(Calls::check)
+                .fold(Activity::Idle, Ord::max);
+            if own == Activity::Stuck {
                 self.set_slow(directory);
-                activity = Activity::Stuck;
-            } else if begun > before {
-                activity = activity.max(Activity::Calls);
             }
+            activity = activity.max(own);
         }
         if self.direct.load(Relaxed) > 0 {
             workers::wake_one(&self.runtime);
@@ -167,7 +187,7 @@ fn watch(watchdog: &Weak<Watchdog>) {
         if idle_checks > IDLE_CHECKS {
             thread::park();
         } else {
-            thread::sleep(SLOW_CALL);
+            thread::sleep(CHECK_INTERVAL);
         }
     }
 }
