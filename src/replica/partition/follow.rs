@@ -247,7 +247,7 @@ impl Partition {
         if !producers.is_empty()
             && (offset != BEFORE_START || leader_log_start < log.log_start_offset())
         {
-            step_aside(|| log.store_released_producers(leader_log_start, producers));
+            log.store_released_producers(leader_log_start, producers);
         }
         if offset == BEFORE_START {
             return state.compare_log_start(leader_epoch, leader_log_start, now);

@@ -12,6 +12,7 @@ use crate::names::RELEASED_PRODUCERS;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::Offset;
 use klamm_base::metadata::uploads::{ManifestSummary, Uploads};
+use klamm_base::tasks::step_aside;
 
 #[derive(Default)]
 pub(super) struct Uploaded {
@@ -129,7 +130,7 @@ impl Log {
     pub fn store_released_producers(&self, offset: Offset, encoded: &[u8]) {
         let path = self.dir().join(RELEASED_PRODUCERS);
         let contents = [&offset.to_be_bytes(), encoded].concat();
-        if let Err(error) = self.home().disk().replace(&path, &contents) {
+        if let Err(error) = step_aside(|| self.home().disk().replace(&path, &contents)) {
             tracing::warn!(path = %path.display(), %error, "cannot store the producers of uploaded records; after a restart, their retries may be stored twice");
         }
     }
