@@ -70,10 +70,7 @@ def batch(records: int, value_bytes: int, is_gzip: bool = False) -> bytes:
         body += varint(2 * len(record)) + record
     now = int(time.time() * 1000)
     body = gzip.compress(body) if is_gzip else body
-    checked = (
-        struct.pack(">hiqqqhii", is_gzip, records - 1, now, now, -1, -1, -1, records)
-        + body
-    )
+    checked = struct.pack(">hiqqqhii", is_gzip, records - 1, now, now, -1, -1, -1, records) + body
     return struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
 
 
@@ -160,15 +157,11 @@ class Connection:
                 found.partitions[topic, number] = Placement(leader, reader.skip_ids())
         return found
 
-    def create(
-        self, topics: Sequence[str], partitions: int, only_on: int | None = None
-    ) -> None:
+    def create(self, topics: Sequence[str], partitions: int, only_on: int | None = None) -> None:
         """With three replicas, or with one on the node `only_on`."""
         layout = struct.pack(">ihi", partitions, 3, 0)
         if only_on is not None:
-            places = (
-                int32(number) + array([int32(only_on)]) for number in range(partitions)
-            )
+            places = (int32(number) + array([int32(only_on)]) for number in range(partitions))
             layout = struct.pack(">ih", -1, -1) + array(places)
         body = array(string(topic) + layout + int32(0) for topic in topics)
         reader = self.ask(CREATE_TOPICS, 4, body + int32(TIMEOUT_MS) + b"\0")
@@ -182,9 +175,7 @@ class Connection:
             check(error, f"create {topic}: {message}")
 
     def delete(self, topics: Sequence[str]) -> None:
-        reader = self.ask(
-            DELETE_TOPICS, 3, array(map(string, topics)) + int32(TIMEOUT_MS)
-        )
+        reader = self.ask(DELETE_TOPICS, 3, array(map(string, topics)) + int32(TIMEOUT_MS))
         reader.take(">i")
         for _ in reader.count():
             topic, (error,) = reader.string(), reader.take(">h")
@@ -201,9 +192,7 @@ class Connection:
         return written
 
     def configure(self, kind: int, name: str, values: dict[str, str]) -> None:
-        changes = array(
-            string(key) + b"\0" + string(value) for key, value in values.items()
-        )
+        changes = array(string(key) + b"\0" + string(value) for key, value in values.items())
         resources = array([bytes([kind]) + string(name) + changes])
         reader = self.ask(INCREMENTAL_ALTER_CONFIGS, 0, resources + b"\0")
         (_, _, error), message = reader.take(">iih"), reader.string()
@@ -211,12 +200,8 @@ class Connection:
 
     def reassign(self, topic: str, partitions: int, replicas: Sequence[int]) -> None:
         nodes = compact_array([int32(node) for node in replicas])
-        moves = compact_array(
-            [int32(number) + nodes + b"\0" for number in range(partitions)]
-        )
-        topics = compact_array(
-            [varint(len(topic) + 1) + topic.encode() + moves + b"\0"]
-        )
+        moves = compact_array([int32(number) + nodes + b"\0" for number in range(partitions)])
+        topics = compact_array([varint(len(topic) + 1) + topic.encode() + moves + b"\0"])
         # The header and the body of this request end with empty tagged fields.
         body = b"\0" + int32(TIMEOUT_MS) + topics + b"\0"
         _, error = self.ask(ALTER_PARTITION_REASSIGNMENTS, 0, body).take(">xih")
