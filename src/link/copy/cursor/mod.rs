@@ -32,6 +32,8 @@ pub struct Cursor {
     pub source_end: Option<Offset>,
     /// When the mirror last had all records of the source.
     complete_at: Option<TimestampMs>,
+    /// [`Circumstances::tombstone_ms`] of the last answer that arrived in time.
+    tombstone_ms: Option<i64>,
 }
 
 /// The source's answer for one partition.
@@ -76,6 +78,7 @@ impl Cursor {
             source_start: 0,
             source_end: None,
             complete_at: None,
+            tombstone_ms: None,
         }
     }
 
@@ -149,6 +152,10 @@ impl Cursor {
 
     /// For the answer to a fetch at [`Self::fetch_offset`].
     pub fn judge(&mut self, answer: &Answer, at: Circumstances) -> Result<Step, Stop> {
+        // A longer time does not bring back the tombstones that the source has removed meanwhile.
+        if !self.may_miss_tombstones(at) {
+            self.tombstone_ms = at.tombstone_ms;
+        }
         let asked = self.fetch_offset();
         let (high_watermark, log_start) = (answer.high_watermark, answer.log_start);
         if !(log_start.max(0)..=MAX_OFFSET).contains(&high_watermark) {
@@ -267,7 +274,7 @@ impl Cursor {
     /// Compaction removes a tombstone some time after the older records of its key. The mirror keeps such a
     /// record for ever if it has copied it before that time, and the tombstone is older than that time.
     fn may_miss_tombstones(&self, at: Circumstances) -> bool {
-        let (Some(last), Some(kept_ms)) = (self.last, at.tombstone_ms) else {
+        let (Some(last), Some(kept_ms)) = (self.last, self.tombstone_ms) else {
             return false;
         };
         let is_old = |time: TimestampMs| at.now_ms.saturating_sub(time) > kept_ms;

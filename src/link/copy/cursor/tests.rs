@@ -190,3 +190,27 @@ fn impossible_answers_stop_the_partition_and_delete_nothing() {
         assert_eq!(cursor.deletable(), 0);
     }
 }
+
+#[test]
+fn tombstones_that_are_kept_longer_count_only_if_the_mirror_learns_it_in_time() {
+    let longer = Circumstances {
+        tombstone_ms: Some(100 * DAY),
+        ..COMPACTED
+    };
+    let after = |known: &[Circumstances]| {
+        let mut cursor = mirror();
+        for at in known {
+            let early = Circumstances {
+                now_ms: at.began_ms,
+                ..*at
+            };
+            cursor.doubt();
+            cursor
+                .judge(&answer(0, &[batch(10, "a")], 22), early)
+                .unwrap();
+        }
+        cursor.judge(&answer(0, &[batch(20, "b")], 22), longer)
+    };
+    assert_eq!(after(&[COMPACTED]), Err(Stop::MissedTombstones(12)));
+    assert_eq!(after(&[COMPACTED, longer]), append(batch(20, "b")));
+}
