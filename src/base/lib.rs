@@ -30,6 +30,7 @@ pub mod random;
 pub mod remedy;
 pub mod replace_file;
 pub mod skip;
+mod stripe;
 pub mod supervisor;
 pub mod tasks;
 pub mod time;

@@ -8,7 +8,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use super::stripe::Stripe;
+use crate::stripe::Stripe;
 
 /// Four buckets per octave below 2^26 µs (67 s), and one for larger values.
 const BUCKETS: usize = 4 * 25 + 1;

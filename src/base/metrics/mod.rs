@@ -36,7 +36,6 @@ pub mod replication;
 pub mod requests;
 mod samples;
 pub mod share;
-pub(crate) mod stripe;
 pub mod topics;
 
 use std::sync::Arc;

@@ -14,8 +14,8 @@ use super::def::{Metric, metrics};
 use super::histogram::{Counts, Histogram};
 use super::recent::Recent;
 use super::samples::{Label, Samples};
-use super::stripe::{STRIPES, Stripe};
 use crate::ErrorCode;
+use crate::stripe::{STRIPES, Stripe};
 use crate::time::Mono;
 
 metrics! {

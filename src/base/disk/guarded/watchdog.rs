@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
-use crate::metrics::stripe::{STRIPES, Stripe};
+use crate::stripe::{STRIPES, Stripe};
 use crate::tasks::{Reserve, spawn_vital_thread, step_aside, workers};
 
 /// A call that lasts from one check to the next makes its directory slow.
