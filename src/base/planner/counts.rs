@@ -1,6 +1,8 @@
 //! Evens out the numbers of replicas. Each step moves a replica from the host with the most to the host
 //! with the fewest, so no replica is copied in vain.
 
+use std::cmp::Reverse;
+
 use super::layout::Layout;
 use super::ring::Ring;
 
@@ -106,13 +108,16 @@ fn sources(layout: &Layout, scope: &[usize], is_source: impl Fn(usize) -> bool) 
 }
 
 /// First the number of copies that the move adds to the plan. Then how far the size is from the one
-/// that evens out the bytes together with the counts.
-fn cost(layout: &Layout, p: usize, from: usize, to: usize) -> (u8, u64) {
+/// that evens out the bytes together with the counts. Among similar sizes, the leads decide.
+fn cost(layout: &Layout, p: usize, from: usize, to: usize) -> impl Ord + use<> {
     let partition = &layout.partitions[p];
     let copies =
         u8::from(partition.original.contains(&from)) + u8::from(!partition.original.contains(&to));
+    let gain = layout.gain_for_leads(p, from, to);
     let (from, to) = (&layout.hosts[from], &layout.hosts[to]);
     let replicas = from.replicas.saturating_sub(to.replicas).max(1);
     let ideal = from.bytes.saturating_sub(to.bytes) / replicas as u64;
-    (copies, partition.bytes.abs_diff(ideal))
+    let distance = partition.bytes.abs_diff(ideal);
+    let eighths = distance / (ideal / 8).max(1);
+    (copies, eighths, Reverse(gain), distance)
 }

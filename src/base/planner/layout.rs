@@ -148,6 +148,17 @@ impl Layout {
         replicas(from).saturating_sub(replicas(to))
     }
 
+    /// How much a move helps a new node to get its share of the leads, and no more. Always 0 for other
+    /// goals, which can pass on any lead afterwards.
+    pub fn gain_for_leads(&self, p: usize, from: usize, to: usize) -> usize {
+        let leader = self.partitions[p].hosts[0];
+        if self.hosts[to].leads < self.most_leads {
+            self.hosts[leader].leads.saturating_sub(self.most_leads)
+        } else {
+            usize::from(leader != from)
+        }
+    }
+
     /// Whether the goal allows another replica of a partition to become its preferred leader.
     pub fn may_lead(&self, p: usize, to: usize) -> bool {
         let (partition, host) = (&self.partitions[p], &self.hosts[to]);

@@ -345,6 +345,20 @@ fn replicas_leave_nodes_that_hold_no_partitions() {
 }
 
 #[test]
+fn a_share_of_partitions_with_similar_sizes_evens_out_the_leads() {
+    for seed in 0..500 {
+        let mut random = Random::new(seed);
+        let mut cluster = Cluster::of("aabb");
+        cluster.topic(8, GIB, |p| [[1, 3], [3, 1], [2, 3], [3, 2]][p % 4].to_vec());
+        for partition in &mut cluster.partitions {
+            partition.bytes += GIB / 1000 * random.below(50) as u64;
+        }
+        cluster.run(Goal::Share(&BTreeSet::from([4])));
+        assert_eq!(cluster.leads(), [2, 2, 2, 2], "seed {seed}");
+    }
+}
+
+#[test]
 fn a_share_changes_only_what_the_new_node_takes() {
     for seed in 0..200 {
         let mut before = Cluster::random(&mut Random::new(seed), seed % 2 == 0);
