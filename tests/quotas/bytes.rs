@@ -1,5 +1,7 @@
 //! Produced and fetched bytes, through librdkafka.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use rdkafka::Offset;
@@ -10,6 +12,7 @@ use crate::librdkafka::client::{Admin, PATIENCE, Record, Sender, consumer};
 use crate::quotas::{broker, quota};
 use crate::support::Client;
 use crate::support::everyday::{batch, fetch_request, produce_request};
+use crate::support::node::request_frame;
 use crate::support::process::BrokerProcess;
 
 const RECORDS: usize = 5_000;
@@ -99,4 +102,21 @@ fn producer_and_consumer_keep_their_quotas_and_others_are_not_slowed() {
     assert!(throttle_times(&broker)[1] > 0);
     quota(&broker, &["remove", "--client-id", "test"]).unwrap();
     assert_eq!(throttle_times(&broker), [0, 0]);
+}
+
+#[test]
+fn requests_that_arrive_together_are_not_appended_beyond_the_quota() {
+    let broker = broker();
+    Admin::new(&broker).create("t", 1, &[]);
+    quota(&broker, &["set", "--client-id", "test", "--produce", "1"]).unwrap();
+    let request = produce_request("t", 0, -1, batch(&[&[b'x'; 200]]));
+    let frame = request_frame(1, 9, &request).unwrap();
+    let frame = [&(frame.len() as u32).to_be_bytes(), &frame[..]].concat();
+    let mut producer = TcpStream::connect(broker.address()).unwrap();
+    producer.write_all(&frame.repeat(10)).unwrap();
+    producer.read_exact(&mut [0; 4]).unwrap();
+
+    // The first request has used the quota of several minutes.
+    let next = Client::connect(broker.address()).call(9, &request);
+    assert_eq!(next.responses[0].partition_responses[0].base_offset, 1);
 }

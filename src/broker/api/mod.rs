@@ -108,8 +108,10 @@ fn run<R: Served>(
     match reply {
         Reply::Now(response) => answer::<R>(&charge, correlation_id, version, response, outbox)
             .map_or_else(Handled::Close, Handled::Done),
-        Reply::Later(_) => wait::<R>(charge, header, reply, false),
-        Reply::Alone(_) | Reply::Postponed(_) => wait::<R>(charge, header, reply, true),
+        Reply::Later(_) if !charge.exceeds_quota() => wait::<R>(charge, header, reply, false),
+        Reply::Later(_) | Reply::Alone(_) | Reply::Postponed(_) => {
+            wait::<R>(charge, header, reply, true)
+        }
         Reply::Silent => Handled::Done(unanswered(&charge)),
         Reply::Close(reason) => Handled::Close(reason.into()),
     }

@@ -78,9 +78,8 @@ pub struct Charge(Option<Box<Measured>>);
 
 struct Measured {
     client: Limited,
-    api_key: i16,
-    /// Size of the request.
-    bytes: usize,
+    /// The pause for the bytes of a produce request.
+    produced: Duration,
     began: Mono,
     /// Time in the handler, without waiting.
     took: Duration,
@@ -97,13 +96,25 @@ impl Charge {
         if [SaslHandshakeRequest::KEY, SaslAuthenticateRequest::KEY].contains(&api_key) {
             return Self(None);
         }
+        let began = client.now();
+        let produced = if api_key == ProduceRequest::KEY {
+            let quotas = &session.broker.quotas;
+            quotas.produced(client.client(), bytes, began)
+        } else {
+            Duration::ZERO
+        };
         Self(Some(Box::new(Measured {
-            api_key,
-            bytes,
-            began: client.now(),
+            produced,
+            began,
             took: Duration::ZERO,
             client,
         })))
+    }
+
+    /// Whether the next request must wait for this one's response and pause. Otherwise a producer could
+    /// append without a limit while its responses wait for a disk or a follower.
+    pub fn exceeds_quota(&self) -> bool {
+        self.0.as_ref().is_some_and(|it| !it.produced.is_zero())
     }
 
     /// Call this when the handler has returned.
@@ -130,7 +141,7 @@ impl Charge {
                 Duration::ZERO
             };
         };
-        let throttle = own.max(measured.produced()).max(measured.handled());
+        let throttle = own.max(measured.produced).max(measured.handled());
         if let Some(throttle_time_ms) = response.throttle_time_ms() {
             *throttle_time_ms = in_millis(throttle);
         }
@@ -141,20 +152,12 @@ impl Charge {
     /// Kafka. Returns how long the connection must be muted.
     pub fn silent(&self) -> Duration {
         self.0.as_ref().map_or(Duration::ZERO, |measured| {
-            measured.client.mute(measured.produced())
+            measured.client.mute(measured.produced)
         })
     }
 }
 
 impl Measured {
-    fn produced(&self) -> Duration {
-        if self.api_key != ProduceRequest::KEY {
-            return Duration::ZERO;
-        }
-        let quotas = &self.client.session.broker.quotas;
-        quotas.produced(self.client.client(), self.bytes, self.client.now())
-    }
-
     fn handled(&self) -> Duration {
         let quotas = &self.client.session.broker.quotas;
         quotas.handled(self.client.client(), self.took, self.client.now())
