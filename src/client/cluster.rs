@@ -6,12 +6,14 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use parking_lot::Mutex;
 
+use super::created::CreatedTopics;
 use super::metadata::{ClusterMetadata, Topic};
 use super::retry::Retry;
 use klamm_base::ErrorCode;
@@ -53,6 +55,7 @@ struct State {
     silent: HashSet<Address>,
     /// The connections of a client inside a node.
     to_nodes: HashMap<BrokerId, Arc<Connection>>,
+    created: CreatedTopics,
 }
 
 impl State {
@@ -333,12 +336,24 @@ impl Client {
         let request = MetadataRequest::default()
             .with_topics(wanted)
             .with_allow_auto_topic_creation(auto_create || version < 4);
-        let metadata = ClusterMetadata::new(connection.send_version(&request, version).await?);
+        let mut metadata = ClusterMetadata::new(connection.send_version(&request, version).await?);
         let mut state = self.state.lock();
+        let now = Instant::now();
+        for topic in metadata.topics.values_mut() {
+            state.created.correct(topic, now);
+        }
         let brokers = metadata.brokers.iter();
         state.set_brokers(brokers.map(|(&id, it)| (id, it.address.clone())).collect());
         state.controller = metadata.controller;
         Ok(metadata)
+    }
+
+    /// Makes look-ups wait for these new topics. A client inside a node always asks the node that has
+    /// created them.
+    pub(crate) fn expect_topics<'a>(&self, names: impl Iterator<Item = &'a str>) {
+        if self.inside.is_none() {
+            self.state.lock().created.add(names, Instant::now());
+        }
     }
 
     fn address_of(&self, id: BrokerId) -> Option<Address> {

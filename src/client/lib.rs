@@ -21,6 +21,7 @@ pub mod configs;
 pub mod consumer;
 pub mod coordinator;
 pub mod copy;
+mod created;
 pub mod credentials;
 pub mod events;
 pub mod group;

@@ -113,6 +113,10 @@ impl Client {
             .with_timeout_ms(self.change_timeout_ms())
             .with_validate_only(validate_only);
         let rows = self.send_controller(&request).await?.topics;
+        let created = rows
+            .iter()
+            .filter(|it| it.error_code == 0 && !validate_only);
+        self.expect_topics(created.map(|it| it.name.as_str()));
         let rows: HashMap<&str, _> = rows.iter().map(|row| (row.name.as_str(), row)).collect();
         let result = |topic: &NewTopic| {
             let subject = format!("topic {}", topic.name);

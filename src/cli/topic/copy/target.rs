@@ -52,7 +52,7 @@ impl Target {
         let target = match there.topic(name, false).await {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
                 create(here, there, source, name).await?;
-                there.topic(name, true).await?
+                there.topic(name, false).await?
             }
             other => other?,
         };
