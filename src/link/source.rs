@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use klamm_base::ErrorCode;
+use klamm_base::config::Settings;
+use klamm_base::config::copied_keys::{CopiedKeys, SourceValue, copied_keys};
 use klamm_base::metadata::links::{Link, MirrorTopic};
 use klamm_client::cluster::Topics;
+use klamm_client::configs::{ConfigEntry, ConfigSource};
 use klamm_client::metadata::Topic;
 use klamm_client::{Client, ClusterMetadata};
 use klamm_network::connection::{Address, ClientError, ClientOptions, Resolver};
@@ -13,6 +16,19 @@ use klamm_network::connection::{Address, ClientError, ClientOptions, Resolver};
 const MAX_RESPONSE_BYTES: usize = 128 << 20;
 /// The most records that one fetch asks for.
 pub const MAX_FETCH_BYTES: usize = 8 << 20;
+
+/// What a mirror gets of the configs that the source describes.
+pub(crate) fn copied_configs(settings: &Settings, entries: &[ConfigEntry]) -> CopiedKeys {
+    let values = entries.iter().filter_map(|entry| {
+        let is_own = entry.source == ConfigSource::Topic;
+        Some(SourceValue {
+            key: &entry.name,
+            value: entry.value.as_deref()?,
+            is_own,
+        })
+    });
+    copied_keys(settings, values)
+}
 
 /// Opens no connection.
 pub fn client(name: &str, link: &Link, resolver: &Resolver) -> Result<Client, String> {

@@ -55,19 +55,8 @@ fn a_restart_keeps_the_records_that_only_the_mirror_has() {
     );
 }
 
-#[test]
-fn keeping_tombstones_longer_does_not_continue_a_mirror_that_has_missed_them() {
-    let ((source, there), (mut target, here)) =
-        (process(&["log.cleaner.backoff.ms=50"]), process(&[]));
-    there.ok("topic create t --config cleanup.policy=compact --config delete.retention.ms=0 --config segment.ms=1 --config min.cleanable.dirty.ratio=0");
+fn write_a_record_that_compaction_removes(there: &Terminal) {
     let produce = |line: &str| there.ok_with(line, "produce t --key-separator =");
-    produce("first=a\n");
-    here.ok(&format!(
-        "link create old --from {} --topics t",
-        source.bootstrap()
-    ));
-    await_words(&here, "consume t --from-beginning --exit-at-end", "a");
-    target.stop();
     produce("second=removed\n");
     eventually("the compaction", || {
         produce("second=b\n");
@@ -76,6 +65,40 @@ fn keeping_tombstones_longer_does_not_continue_a_mirror_that_has_missed_them() {
             .contains("removed"))
         .then_some(())
     });
+}
+
+#[test]
+fn an_adopted_topic_judges_missed_tombstones_by_the_configs_of_its_source() {
+    let (first, here) = process(&[]);
+    let (second, there) = process(&["log.cleaner.backoff.ms=50"]);
+    here.ok("topic create t --config cleanup.policy=compact");
+    here.ok_with("first=a\n", "produce t --key-separator =");
+    let create =
+        |from: &BrokerProcess| format!("link create old --from {} --topics t", from.bootstrap());
+    there.ok(&create(&first));
+    await_words(&there, "consume t --from-beginning --exit-at-end", "a");
+    there.ok("link promote old --quiet-for 0");
+    there.ok("link delete old");
+    there.ok("topic alter t --config delete.retention.ms=0 --config segment.ms=1 --config min.cleanable.dirty.ratio=0");
+    write_a_record_that_compaction_removes(&there);
+
+    here.run(&format!("{} --adopt", create(&second)));
+    await_words(&here, "link status old", "may have missed deletions");
+}
+
+#[test]
+fn keeping_tombstones_longer_does_not_continue_a_mirror_that_has_missed_them() {
+    let ((source, there), (mut target, here)) =
+        (process(&["log.cleaner.backoff.ms=50"]), process(&[]));
+    there.ok("topic create t --config cleanup.policy=compact --config delete.retention.ms=0 --config segment.ms=1 --config min.cleanable.dirty.ratio=0");
+    there.ok_with("first=a\n", "produce t --key-separator =");
+    here.ok(&format!(
+        "link create old --from {} --topics t",
+        source.bootstrap()
+    ));
+    await_words(&here, "consume t --from-beginning --exit-at-end", "a");
+    target.stop();
+    write_a_record_that_compaction_removes(&there);
     target.start_again();
     await_words(&here, "cluster events --topic t", "has stopped partitions");
 

@@ -123,8 +123,18 @@ impl Controller {
                 .with_assignments(None);
             records = self.grow(draft, &more, MAX_RECORDS_PER_USER_OP)?;
         }
+        records.extend(self.copy_configs(draft, topic, asked)?);
+        Ok(records)
+    }
+
+    pub(super) fn copy_configs(
+        &self,
+        draft: &MetadataImage,
+        topic: &TopicImage,
+        asked: &MirrorChange,
+    ) -> Records {
         let Some(mut values) = copied_values(asked) else {
-            return Ok(records);
+            return Ok(Vec::new());
         };
         let resource = ConfigResource::topic(topic.name.clone());
         let current = overrides(draft.configs_of(&resource));
@@ -140,12 +150,12 @@ impl Controller {
             .collect();
         let changes = alter::replace(Resource::Topic, &self.settings, &current, &values)?;
         self.check_uploads(draft, &topic.name, &changes)?;
-        records.extend(changes.into_iter().map(|change| MetadataRecord::Config {
+        let records = changes.into_iter().map(|change| MetadataRecord::Config {
             resource: resource.clone(),
             key: change.name.into(),
             value: change.value.map(Into::into),
-        }));
-        Ok(records)
+        });
+        Ok(records.collect())
     }
 }
 
@@ -172,7 +182,7 @@ fn copied_values(asked: &MirrorChange) -> Option<Overrides> {
     )
 }
 
-fn refusal(topic: &str, error: &ApiError) -> Note {
+pub(super) fn refusal(topic: &str, error: &ApiError) -> Note {
     let reason = error
         .message
         .clone()

@@ -59,8 +59,16 @@ impl Controller {
         let link = request.link.clone().ok_or(ErrorCode::InvalidRequest)?;
         let mut records = self.separate_producer_ids(draft);
         records.push(link_record(&request.name, link));
-        for topic in &request.topics {
-            records.push(adopt(draft, &request.name, topic)?);
+        for asked in &request.topics {
+            let topic = draft
+                .topic_by_id(asked.topic_id)
+                .filter(|it| draft.active_mirror(&it.name).is_none())
+                .ok_or_else(|| changed_meanwhile(&asked.name))?;
+            // The first fetch must already judge gaps by the source's `delete.retention.ms`.
+            let configs = self.copy_configs(draft, topic, asked);
+            records
+                .extend(configs.map_err(|why| invalid(follow::refusal(&asked.name, &why).text))?);
+            records.push(adopt(&request.name, asked));
         }
         Ok(records)
     }
@@ -138,15 +146,7 @@ fn delete(draft: &MetadataImage, name: &str) -> Records {
 
 /// The leaders compare the last batches again, so a record that was written after the sender's check stops
 /// its partition.
-fn adopt(
-    draft: &MetadataImage,
-    link: &str,
-    asked: &MirrorChange,
-) -> Result<MetadataRecord, ApiError> {
-    let topic = draft.topic_by_id(asked.topic_id);
-    if topic.is_none_or(|it| draft.active_mirror(&it.name).is_some()) {
-        return Err(changed_meanwhile(&asked.name));
-    }
+fn adopt(link: &str, asked: &MirrorChange) -> MetadataRecord {
     let mirror = MirrorTopic {
         link: link.into(),
         source_id: asked.source_id,
@@ -155,10 +155,10 @@ fn adopt(
         ends: asked.ends.clone(),
         stops: BTreeMap::new(),
     };
-    Ok(MetadataRecord::MirrorTopic {
+    MetadataRecord::MirrorTopic {
         topic_id: asked.topic_id,
         mirror: Arc::new(mirror),
-    })
+    }
 }
 
 fn store_stops(draft: &MetadataImage, request: &ChangeLinksRequest) -> Vec<MetadataRecord> {

@@ -6,6 +6,8 @@ use futures_util::future::try_join_all;
 
 use crate::Links;
 use crate::selection::Selection;
+use crate::source::copied_configs;
+use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::MetadataImage;
 use klamm_client::Client;
@@ -14,7 +16,7 @@ use klamm_client::link::batches::{Likeness, PartitionReader, likeness};
 use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel::{ReadCommitted, ReadUncommitted};
 use klamm_network::connection::ClientError;
-use klamm_protocol::links::{DescribeLinksRequest, MirrorChange, Note, note};
+use klamm_protocol::links::{DescribeLinksRequest, MirrorChange, Note, Setting, note};
 
 const PARTITIONS_AT_ONCE: usize = 32;
 
@@ -43,8 +45,15 @@ impl Links {
             return Ok((Vec::new(), Vec::new()));
         }
         let (mut changes, mut notes) = (Vec::new(), cycles(source, image, originals).await);
+        let names: Vec<&str> = originals.iter().map(|it| &*it.name).collect();
+        let mut described = source.describe_topics(&names).await?;
         for original in originals {
             let name = &original.name;
+            let entries = described.remove(name).ok_or_else(|| {
+                ClientError::refused(format!("topic {name}"), ErrorCode::UnknownTopicOrPartition)
+            })??;
+            let copied = copied_configs(&self.broker.effective.settings(), &entries);
+            let configs = copied.values.into_iter();
             let own = self.own.topic(name, false).await?;
             let obstacles = if own.partitions.len() > original.partitions.len() {
                 vec![format!(
@@ -63,6 +72,7 @@ impl Links {
                 name: name.clone(),
                 topic_id: own.id,
                 source_id: original.id,
+                configs: Some(configs.map(|(key, value)| Setting { key, value }).collect()),
                 ..MirrorChange::default()
             });
         }

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use super::{RoundError, Synchronizer};
 use crate::source;
-use klamm_base::config::copied_keys::{SourceValue, copied_keys, is_copied};
+use klamm_base::config::copied_keys::is_copied;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::links::MirrorState;
 use klamm_base::metadata::{MetadataImage, ResourceType};
 use klamm_client::cluster::Topics;
-use klamm_client::configs::{ConfigEntry, ConfigSource};
+use klamm_client::configs::ConfigEntry;
 use klamm_client::metadata::Topic;
 use klamm_client::offsets::{IsolationLevel, OffsetSpec};
 use klamm_client::words::{list, plural};
@@ -209,15 +209,7 @@ impl Synchronizer {
         topic: &Topic,
         entries: &[ConfigEntry],
     ) -> Option<MirrorChange> {
-        let values = entries.iter().filter_map(|entry| {
-            let is_own = entry.source == ConfigSource::Topic;
-            Some(SourceValue {
-                key: &entry.name,
-                value: entry.value.as_deref()?,
-                is_own,
-            })
-        });
-        let copied = copied_keys(&self.links.broker.effective.settings(), values);
+        let copied = source::copied_configs(&self.links.broker.effective.settings(), entries);
         if copied.unsupported.is_empty() {
             self.unsupported.remove(&topic.name);
         } else {
