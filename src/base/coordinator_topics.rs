@@ -16,9 +16,14 @@ pub fn content(name: &str) -> Option<&'static str> {
     }
 }
 
-/// A restored cluster has none of the transactions, because their partitions end at different times.
+/// A restore ends all transactions, so it needs no coordinator's state of them.
 pub fn is_never_uploaded(name: &str) -> bool {
     name == TRANSACTION_STATE
+}
+
+/// Whether the topic says how far groups have read.
+pub fn has_progress_of_groups(name: &str) -> bool {
+    name == CONSUMER_OFFSETS || name == SHARE_GROUP_STATE
 }
 
 /// Protects topics whose `cleanup.policy` was changed before such changes were refused. Returns

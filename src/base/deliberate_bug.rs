@@ -107,6 +107,12 @@ pub enum Bug {
     ShareSkipsUploads,
     /// A leader deletes objects as garbage although the metadata has gone back.
     GarbageOfLaterUploads,
+    /// A restore point is taken while transactions commit.
+    CommitsNotHeld,
+    /// A restore keeps the commits after its restore point.
+    LaterCommitsKept,
+    /// A leader deletes objects that only a restore point needs.
+    GarbageOfRestorePoints,
     /// A leader writes a transaction marker that its sender has abandoned.
     LateMarker,
     /// A connection for markers stays in use although it gets no responses.

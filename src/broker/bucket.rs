@@ -1,17 +1,22 @@
 //! What the broker needs of the bucket, besides [reads](klamm_replica::uploaded). The crate that uses the
 //! bucket is above it, and attaches itself when the node starts.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use tokio::time::{Instant, timeout_at};
 
 use crate::Broker;
+use klamm_base::events::Actor;
 use klamm_base::ids::TimestampMs;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_controller::ControllerHandle;
+use klamm_coordinator::shards::Later;
+use klamm_protocol::backup::{
+    BackupStepRequest, BackupStepResponse, ListBackupsResponse, RunBackupRequest, RunBackupResponse,
+};
 use klamm_protocol::bucket::{DescribeBucketRequest, DescribeBucketResponse};
-use klamm_replica::partition::Found;
+use klamm_replica::partition::{Found, Partition};
 use klamm_replica::uploaded::UploadedRange;
 
 /// For searches in the bucket, if the request has no timeout.
@@ -25,17 +30,33 @@ pub enum Search {
     Largest(TimestampMs),
 }
 
-type SearchUploads = dyn Fn(UploadedRange, Search) -> BoxFuture<'static, Result<Option<Found>, ErrorCode>>
-    + Send
-    + Sync;
-type Describe =
-    dyn Fn(DescribeBucketRequest) -> BoxFuture<'static, DescribeBucketResponse> + Send + Sync;
-type TakeOver = dyn Fn(ControllerHandle) -> BoxFuture<'static, Result<(), ApiError>> + Send + Sync;
+/// An implementation must not keep the broker alive.
+pub trait Bucket: Send + Sync {
+    fn search(
+        &self,
+        range: UploadedRange,
+        search: Search,
+    ) -> Later<Result<Option<Found>, ErrorCode>>;
 
-pub struct Bucket {
-    pub search: Box<SearchUploads>,
-    pub describe: Box<Describe>,
-    pub take_over: Box<TakeOver>,
+    fn describe(&self, request: DescribeBucketRequest) -> Later<DescribeBucketResponse>;
+
+    fn take_over(&self, controller: ControllerHandle) -> Later<Result<(), ApiError>>;
+
+    /// Takes effect before it returns, so that steps keep their order.
+    fn step(&self, request: BackupStepRequest) -> Later<BackupStepResponse>;
+
+    fn list(&self) -> Later<ListBackupsResponse>;
+
+    /// `actor` is for the event of a purge.
+    fn run(&self, request: RunBackupRequest, actor: Actor) -> Later<RunBackupResponse>;
+
+    /// Waits, until `deadline` at most, while a restore point needs records of these partitions that are not
+    /// uploaded yet. Call it before records are deleted. `None` if there is no reason to wait.
+    fn before_deletion(
+        &self,
+        partitions: Vec<Arc<Partition>>,
+        deadline: Instant,
+    ) -> Option<Later<()>>;
 }
 
 impl Broker {
@@ -52,7 +73,7 @@ impl Broker {
             .bucket
             .get()
             .ok_or(ErrorCode::KafkaStorageError)?;
-        let found = timeout_at(deadline, (bucket.search)(range, search)).await;
+        let found = timeout_at(deadline, bucket.search(range, search)).await;
         found.unwrap_or(Err(ErrorCode::RequestTimedOut))
     }
 }

@@ -35,5 +35,5 @@ pub struct Front {
     pub forwarded: OnceLock<AnswerForwarded>,
     pub schemas: OnceLock<Schemas>,
     pub links: OnceLock<Links>,
-    pub bucket: OnceLock<Bucket>,
+    pub bucket: OnceLock<Box<dyn Bucket>>,
 }

@@ -3,6 +3,7 @@
 
 mod acl;
 mod arguments;
+mod backup;
 pub mod bench;
 mod choice;
 mod cluster;
@@ -47,7 +48,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 pub use self::version::Source;
 
 const AFTER_HELP: &str = "\
-Commands connect to 127.0.0.1:9092, unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another broker. Most of them also work with Kafka; link, health and parts of cluster need klamm. serve, dump, completion, man, version, config keys and config import need no broker. --output json prints output for programs.
+Commands connect to 127.0.0.1:9092, unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another broker. Most of them also work with Kafka; backup, link, health and parts of cluster need klamm. serve, dump, completion, man, version, config keys and config import need no broker. --output json prints output for programs.
 
 Topics, groups and transactional ids are arguments. The options of Kafka's tools do the same: --topic orders, --group billing, --transactional-id payments-1.
 
@@ -94,6 +95,8 @@ enum Command {
     Quota(quota::QuotaArgs),
     /// Show the cluster: brokers, quorum, features and disks
     Cluster(cluster::ClusterArgs),
+    /// Take, list, verify and purge restore points
+    Backup(backup::BackupArgs),
     /// Copy topics and groups from another cluster, with the same offsets
     Link(link::LinkArgs),
     /// Check that the node in this container serves clients
@@ -140,6 +143,7 @@ pub fn run(words: Vec<OsString>, source: Source) -> ExitCode {
         Command::User(args) => user::run(args),
         Command::Quota(args) => quota::run(args),
         Command::Cluster(args) => cluster::run(args),
+        Command::Backup(args) => backup::run(args),
         Command::Link(args) => link::run(args),
         Command::Health(args) => health::run(args),
         Command::Dump(args) => dump::run(args),

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use klamm_base::ErrorCode;
 use klamm_client::balance::STATE_SUBJECT;
-use klamm_client::bucket::OWNER_SUBJECT;
+use klamm_client::bucket::{OWNER_SUBJECT, POINTS_SUBJECT};
 use klamm_client::registry::RegistryError;
 use klamm_network::connection::ClientError;
 
@@ -180,7 +180,9 @@ fn right(code: ErrorCode, subject: &str, command: &str, user: &str) -> Option<St
         ErrorCode::ClusterAuthorizationFailed if subject == STATE_SUBJECT => {
             ("describe", "--cluster".into())
         }
-        ErrorCode::ClusterAuthorizationFailed if subject == OWNER_SUBJECT => {
+        ErrorCode::ClusterAuthorizationFailed
+            if [OWNER_SUBJECT, POINTS_SUBJECT].contains(&subject) =>
+        {
             ("alter", "--cluster".into())
         }
         ErrorCode::ClusterAuthorizationFailed => (on_cluster(command), "--cluster".into()),

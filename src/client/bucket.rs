@@ -1,20 +1,32 @@
 //! The bucket of a cluster: the state of its backup, as commands and the console show it.
 
+use std::time::Duration;
+
 use kafka_protocol::error::ParseResponseErrorCode;
 use serde::Serialize;
+use tokio::time::sleep;
 
 use crate::Client;
+use crate::times::shown;
 use crate::words::{plural, span};
 use klamm_base::ErrorCode;
-use klamm_base::ids::BrokerId;
+use klamm_base::ids::{BrokerId, TimestampMs};
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::ClientError;
-use klamm_protocol::bucket::{DescribeBucketRequest, DescribeBucketResponse, TakeBucketRequest};
+use klamm_protocol::backup::{
+    Action, ListBackupsRequest, ListBackupsResponse, Outcome, RunBackupRequest,
+};
+use klamm_protocol::bucket::{
+    DescribeBucketRequest, DescribeBucketResponse, TakeBucketRequest, is_late,
+};
 use klamm_protocol::peer::VERSION;
 
 const SUBJECT: &str = "the bucket of the cluster";
-/// Of the errors of a take-over, which needs another right than the description.
+/// Of the errors of requests that need another right than the description.
 pub const OWNER_SUBJECT: &str = "the owner of the bucket";
+pub const POINTS_SUBJECT: &str = "the restore points";
+/// The pause between two questions about an action grows from the first to the second.
+const POLL: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(500)];
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Backup {
@@ -26,11 +38,20 @@ pub struct Backup {
     pub owners: Vec<String>,
     /// Whether a node has seen this cluster as the only owner.
     pub is_owner: bool,
-    /// The age of the oldest record without a backup; 0 if there is none.
+    /// The age of the newest complete restore point; 0 if nothing has changed since then.
     pub age_seconds: f64,
+    /// Its time. Null if none is known.
+    pub restore_point: Option<TimestampMs>,
+    /// Whether the age is above twice the interval and a minute.
+    pub is_late: bool,
+    /// Why the last attempt gave no complete restore point.
+    pub obstacle: Option<String>,
     /// `remote.copy.interval.ms`.
     pub interval_seconds: f64,
     pub topics_without_backup: i32,
+    /// Whether all nodes know restore points.
+    #[serde(skip)]
+    pub has_points: bool,
     pub nodes: Vec<BackupNode>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topics: Option<Vec<BackupTopic>>,
@@ -86,8 +107,12 @@ impl Backup {
             url: working_first.and_then(|node| node.url.clone()),
             is_owner: described.is_owner,
             age_seconds: seconds(described.age_ms),
+            restore_point: Some(described.point_ms).filter(|time| *time > 0),
+            is_late: is_late(described.age_ms, described.interval_ms),
+            obstacle: described.obstacle.clone(),
             interval_seconds: seconds(described.interval_ms),
             topics_without_backup: described.topics_without_backup,
+            has_points: described.has_points,
             nodes: nodes.collect(),
             topics: has_topics.then(|| topics.collect()),
             owners: described.owners,
@@ -99,6 +124,17 @@ fn summary(described: &DescribeBucketResponse) -> String {
     let age = span(described.age_ms as f64 / 1000.0);
     let mut text = match (described.is_owner, described.age_ms) {
         (false, 0) => "The cluster uploads nothing".to_owned(),
+        (false, _) if described.has_points => "The cluster uploads nothing".to_owned(),
+        (true, 0) if described.has_points => format!(
+            "Nothing has changed since the restore point of {}",
+            shown(described.point_ms)
+        ),
+        (true, _) if described.has_points && described.complete_ms == 0 => {
+            "No complete restore point is known".to_owned()
+        }
+        (true, _) if described.has_points => {
+            format!("The newest complete restore point is {age} old")
+        }
         (false, _) => {
             format!("The cluster uploads nothing; the oldest record without a backup is {age} old")
         }
@@ -106,6 +142,9 @@ fn summary(described: &DescribeBucketResponse) -> String {
         (true, 0) => "No record of the partitions that answer waits for its backup".to_owned(),
         (true, _) => format!("The oldest record without a backup is {age} old"),
     };
+    if let Some(obstacle) = described.obstacle.as_ref().filter(|_| described.is_owner) {
+        text += &format!("; {obstacle}");
+    }
     if described.is_owner && described.topics_without_backup > 0 {
         text += &format!(
             "; uploads are off for {}",
@@ -147,9 +186,57 @@ impl Client {
             .await?
             .send_version(&TakeBucketRequest {}, VERSION)
             .await?;
-        let message = Some(&*response.error_message).filter(|it| !it.is_empty());
-        let refused =
-            |code: ErrorCode| Err(ClientError::refused_with(OWNER_SUBJECT, code, message));
-        response.error_code.err().map_or(Ok(()), refused)
+        checked(OWNER_SUBJECT, response.error_code, &response.error_message)
     }
+
+    /// Call [`Self::backup`] first: other brokers do not know the request.
+    pub async fn list_backups(&self) -> Result<ListBackupsResponse, ClientError> {
+        self.retrying(async || {
+            let response = self
+                .any()
+                .await?
+                .send_version(&ListBackupsRequest {}, VERSION)
+                .await?;
+            checked(SUBJECT, response.error_code, &response.error_message)?;
+            Ok(response)
+        })
+        .await
+    }
+
+    /// Returns when the action has ended, however long it takes. `on_progress` gets the bytes that are left. Call
+    /// [`Self::backup`] first: other brokers do not know the request.
+    pub async fn run_backup(
+        &self,
+        action: Action,
+        at_ms: Option<TimestampMs>,
+        on_progress: impl Fn(i64),
+    ) -> Result<Outcome, ClientError> {
+        let mut request = RunBackupRequest {
+            action: action as i8,
+            at_ms,
+            ..RunBackupRequest::default()
+        };
+        let mut pause = POLL[0];
+        loop {
+            let asking = self.retrying(async || {
+                let response = self.any().await?.send_version(&request, VERSION).await?;
+                checked(POINTS_SUBJECT, response.error_code, &response.error_message)?;
+                Ok(response)
+            });
+            let response = asking.await?;
+            if let Some(outcome) = response.outcome {
+                return Ok(outcome);
+            }
+            on_progress(response.left_bytes);
+            request.ticket = response.ticket;
+            sleep(pause).await;
+            pause = POLL[1].min(pause + pause / 4);
+        }
+    }
+}
+
+fn checked(subject: &str, code: i16, message: &str) -> Result<(), ClientError> {
+    let message = Some(message).filter(|it| !it.is_empty());
+    let refused = |code: ErrorCode| Err(ClientError::refused_with(subject, code, message));
+    code.err().map_or(Ok(()), refused)
 }

@@ -5,7 +5,7 @@
 //! open the logs → start the controller → check that this is no copy of a running node → register
 //! the broker, catch up with the metadata, get unfenced → serve.
 //!
-//! Stop: give all leads to other nodes → accept no new requests → finish pending responses → stop
+//! Stop: take a restore point → give all leads to other nodes → accept no new requests → finish pending responses → stop
 //! the controller → apply its last decisions → close the logs and mark them clean.
 //!
 //! Invariant: logs are closed after everything that writes to them has stopped.
@@ -54,6 +54,7 @@ use klamm_broker::Broker;
 use klamm_broker::membership::lifecycle;
 use klamm_controller::RunningController;
 use klamm_network::peer::Rejection;
+use klamm_tier::Tier;
 
 /// Directory of the metadata log, in the first data directory. Partition directories cannot have
 /// this name, because they end in a number.
@@ -70,6 +71,9 @@ pub struct Node {
     http: Option<SocketAddr>,
     data_dirs: Vec<PathBuf>,
     stop: CancellationToken,
+    /// Ends only the service of clients.
+    stop_serving: CancellationToken,
+    tier: Arc<Tier>,
     tasks: TaskTracker,
     controller: Option<RunningController>,
     upkeep: Upkeep,
@@ -173,7 +177,18 @@ impl Node {
         let deadline = tokio::time::Instant::now() + timeout;
         let mut impatient = std::pin::pin!(impatient);
         let mut why = None;
-        if self.broker.config().cluster.controlled_shutdown_enable && self.controller.is_some() {
+        if self.controller.is_some() {
+            // No other node will upload what clients write from now on.
+            if self.broker.peers.is_alone() {
+                self.stop_serving.cancel();
+            }
+            tokio::select! {
+                () = self.tier.before_stop(timeout / 3) => {}
+                () = &mut impatient => why = Some(SECOND_SIGNAL),
+            }
+        }
+        let hands_over = self.broker.config().cluster.controlled_shutdown_enable;
+        if hands_over && self.controller.is_some() && why.is_none() {
             tokio::select! {
                 () = lifecycle::leave(&self.broker, self.epoch) => {}
                 () = tokio::time::sleep_until(deadline) => {}

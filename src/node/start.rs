@@ -275,9 +275,18 @@ impl Start {
         let connections = Arc::new(Connections::default());
         let (tasks, stop) = (&self.tasks, &self.stop);
         let tier = Tier::start(&broker, self.launch.machine.store.clone(), tasks, stop);
+        let stop_serving = stop.child_token();
         let mut serve = || {
             let bound = std::mem::take(&mut bound);
-            serve(bound, &broker, &config, &memory, &connections, tasks, stop)
+            serve(
+                bound,
+                &broker,
+                &config,
+                &memory,
+                &connections,
+                tasks,
+                &stop_serving,
+            )
         };
         // Clients of a single node wait until it has started. Those of a cluster are better served
         // by another node.
@@ -323,10 +332,10 @@ impl Start {
         let _ = self.observed.set(observe::Observed {
             broker: broker.clone(),
             links: listening.links.clone(),
-            tier,
+            tier: tier.clone(),
             memory,
             connections,
-            stop: stop.clone(),
+            stop: stop_serving.clone(),
         });
         Ok(Node {
             broker,
@@ -335,6 +344,8 @@ impl Start {
             http: None,
             data_dirs: self.data_dirs,
             stop: self.stop,
+            stop_serving,
+            tier,
             tasks: self.tasks,
             controller: Some(controller),
             upkeep,

@@ -75,9 +75,10 @@ fields! {
         owners: Vec<String>,
         is_owner: bool,
         interval_ms: i64,
-        /// The highest one of all topics.
+        /// Of the newest complete restore point; 0 if nothing has changed since then. Before level 3 of
+        /// `klamm.version`, the highest one of all topics.
         age_ms: i64,
-        /// The time before which all acknowledged records are uploaded; 0 if that is unknown.
+        /// The time before which all acknowledged records have a backup; 0 if that is unknown.
         complete_ms: i64,
         /// The partitions that have been looked at.
         partitions: i32,
@@ -85,6 +86,12 @@ fields! {
         topics_without_backup: i32,
         nodes: Vec<NodeAtBucket>,
         topics: Vec<UploadedTopic>,
+        /// Whether the cluster takes restore points.
+        [tag 0] has_points: bool,
+        /// The time of the newest one that was found complete in the bucket; 0 if none is known.
+        [tag 1] point_ms: i64,
+        /// Why the last attempt gave no complete restore point, as part of a sentence.
+        [tag 2] obstacle: Option<String>,
     }
 
     TakeBucketRequest {}
@@ -110,6 +117,11 @@ impl Field for Uploads {
     fn json(&self) -> Value {
         format!("{self:?}").into()
     }
+}
+
+/// Whether a backup is late: older than twice its interval, and a minute. The alert has the same rule.
+pub fn is_late(age_ms: i64, interval_ms: i64) -> bool {
+    age_ms > interval_ms.saturating_mul(2).saturating_add(60_000)
 }
 
 api!(10_023, 0..=0, ChangeBucketRequest => ChangeBucketResponse);

@@ -2,6 +2,7 @@
 //! validation of request bodies, the buffer for responses, and [`record`] batches.
 
 pub mod agreement;
+pub mod backup;
 pub mod balance;
 pub mod bucket;
 mod codec;

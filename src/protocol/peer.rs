@@ -307,10 +307,12 @@ pub enum Purpose {
     /// A [replication stream](super::replication) follows the handshake, instead of requests. Needs level 2
     /// of `klamm.version`.
     Stream = 12,
+    /// The steps of a restore point. Commits wait for their responses. Needs level 3 of `klamm.version`.
+    Backup = 13,
 }
 
 impl Purpose {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::Quorum,
         Self::Control,
         Self::Requests,
@@ -324,6 +326,7 @@ impl Purpose {
         Self::Repair,
         Self::Callback,
         Self::Stream,
+        Self::Backup,
     ];
 
     /// Whether the connection is watched. The others have short timeouts or their own heartbeats.

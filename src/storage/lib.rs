@@ -80,8 +80,8 @@ pub use file_cache::FileCache;
 pub use free_space::NoRoom;
 pub use loader::LastStop;
 pub use log::{
-    FetchDataInfo, Log, LogAppendInfo, LogSettings, ProducerLimit, ReadPlan, TimestampAndOffset,
-    TimestampSearch, first_in_batch, is_too_large,
+    Cut, FetchDataInfo, Log, LogAppendInfo, LogSettings, ProducerLimit, ReadPlan,
+    TimestampAndOffset, TimestampSearch, first_in_batch, is_too_large,
 };
 pub use log_manager::{
     FailedMove, FutureLog, LogManager, LogManagerConfig, OpenError, Opened, OpenedLog, PreviousRun,

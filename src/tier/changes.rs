@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_base::metadata::{MetadataImage, PartitionRegistration, TopicImage};
+use klamm_base::config::{Settings, TopicConfig};
+use klamm_base::coordinator_topics::is_never_uploaded;
+use klamm_base::metadata::{MetadataImage, PartitionRegistration, ResourceType, TopicImage};
 use klamm_base::time::Mono;
 
 /// Snapshots stay for a day, so constant changes get only one in this time.
@@ -40,6 +42,23 @@ pub fn matter_for_restore(old: &MetadataImage, new: &MetadataImage) -> bool {
         || old.configs() != new.configs()
         || old.access() != new.access()
         || old.links() != new.links()
+}
+
+/// The topics of a snapshot that the metadata has neither as existing nor as deleted.
+pub fn forgotten_topics(snapshot: &MetadataImage, now: &MetadataImage) -> Vec<String> {
+    let forgotten = snapshot.topics().iter().filter(|topic| {
+        now.topic_by_id(topic.id).is_none() && now.bucket().deleted_at(topic.id).is_none()
+    });
+    forgotten.map(|topic| topic.name.to_string()).collect()
+}
+
+/// As far as it matters for the backup.
+pub fn config_of(settings: &Settings, image: &MetadataImage, topic: &str) -> TopicConfig {
+    let own = image.configs().get(ResourceType::Topic, topic).iter();
+    let own = own.map(|(key, value)| (key.to_string(), value.to_string()));
+    let mut config = TopicConfig::resolve(settings, &own.collect());
+    config.has_remote_storage &= !is_never_uploaded(topic);
+    config
 }
 
 fn has_dropped_uploads(old: &TopicImage, new: &TopicImage) -> bool {

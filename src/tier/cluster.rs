@@ -1,146 +1,313 @@
-//! The work of the controller's node: snapshots of the metadata, and the objects of deleted topics.
+//! The work of the controller's node on the folder of snapshots: it writes those of the metadata, and deletes the
+//! expired ones.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::sleep;
-use tracing::{info, warn};
+use tracing::warn;
 
 use crate::Tier;
 use crate::changes::{self, Allowance};
-use crate::format::names::{Object, SNAPSHOTS, SnapshotName, UNFINISHED, topic_folder};
+use crate::fetch::if_intact;
+use crate::format::names::{SNAPSHOTS, SnapshotKind, SnapshotName};
 use crate::format::snapshot::Snapshot;
+use crate::point::catalog::{Catalog, Expiry};
 use crate::store::StoreError;
 use crate::troubles::Failing;
 use klamm_base::config::protection::Protection;
-use klamm_base::ids::{TimestampMs, TopicId};
+use klamm_base::events::{Event, Kind};
+use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord, NodeDefaults};
 use klamm_base::tasks::blocking;
 use klamm_base::time::Mono;
-use klamm_protocol::bucket::{ChangeBucketRequest, DescribeBucketRequest};
+use klamm_protocol::bucket::DescribeBucketRequest;
 
-/// Without [changes], and unless `remote.copy.interval.ms` is shorter.
+/// Without [changes]. Before restore points, also at most `remote.copy.interval.ms`.
 const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(600);
-const ROUND_INTERVAL: Duration = Duration::from_secs(2);
-/// Many deleted topics must not delay a snapshot.
-const TOPICS_PER_ROUND: usize = 100;
+pub const ROUND_INTERVAL: Duration = Duration::from_secs(2);
+/// The status is judged from the bucket, so the folder is listed at least this often.
+const LIST_INTERVAL: Duration = Duration::from_secs(30);
+/// The most topics that an event names.
+const NAMED_TOPICS: usize = 10;
+
+/// What this node knows of the folder, while it is the controller.
+#[derive(Default)]
+pub struct Snapshots {
+    /// See [`crate::owner::Ownership::generation`].
+    generation: u64,
+    /// With the time of its listing.
+    catalog: Option<(Catalog, Mono)>,
+    /// The number of snapshots that this node has written.
+    writes: u64,
+    written: Option<Written>,
+    /// The metadata has been compared with the newest snapshot.
+    is_compared: bool,
+}
 
 /// The last snapshot of this process.
+#[derive(Clone)]
 struct Written {
     at: Mono,
     image: MetadataImage,
     allowance: Allowance,
     complete_ms: TimestampMs,
-    /// See [`crate::owner::Ownership::generation`].
-    generation: u64,
 }
 
 impl Tier {
     /// Never returns.
     pub(crate) async fn keep_cluster(self: Arc<Self>) {
-        let mut written = None;
         loop {
             sleep(ROUND_INTERVAL.min(self.interval() / 2)).await;
             let mut result = Ok(());
             if self.is_controller() && self.is_owner() {
-                result = self.write_snapshot(&mut written).await;
                 // Deleting can be what makes room.
-                result = result.and(self.empty_deleted_topics().await);
+                result = self.delete_expired_snapshots().await;
+                result = self.write_snapshot_if_due().await.and(result);
+                self.announce().await;
+            } else {
+                *self.snapshots.lock() = Snapshots::default();
             }
             let failing = &mut self.troubles.lock().cluster;
             match result {
                 Ok(()) => *failing = None,
                 Err(error) => {
                     if Failing::note(failing, error.to_string(), self.broker.clock.mono()) {
-                        warn!(%error, "cannot upload the metadata, or delete objects; retrying");
+                        warn!(%error, "cannot upload the metadata, or delete old snapshots; retrying");
                     }
                 }
             }
         }
     }
 
-    async fn write_snapshot(&self, written: &mut Option<Written>) -> Result<(), StoreError> {
-        let (at, generation) = (self.broker.clock.mono(), self.ownership.lock().generation);
-        let last = written
-            .as_ref()
-            .filter(|last| last.generation == generation);
-        if last.is_some_and(|last| !self.is_outdated(last, at)) {
-            return Ok(());
+    pub(crate) fn expiry(&self) -> Expiry {
+        Expiry {
+            now: self.broker.deletion_time(),
+            delay_ms: self.broker.config().bucket.delete_delay_ms,
         }
-        let described = self.describe(DescribeBucketRequest::default()).await;
-        let complete_ms = described
-            .complete_ms
-            .max(last.map_or(0, |last| last.complete_ms));
-        let listed = self.objects()?.list(SNAPSHOTS.into()).await?;
-        let mut names: Vec<SnapshotName> = listed
-            .iter()
-            .filter_map(|it| SnapshotName::parse(&it.name))
-            .collect();
-        names.sort_unstable();
-        let image = self.image_with_own_defaults();
-        let Some(token) = image.own_claim().map(|claim| claim.token) else {
-            return Ok(());
-        };
-        let name = SnapshotName {
-            number: names.last().map_or(1, |last| last.number + 1),
-            time: self.broker.record_time(),
-            token,
-        };
-        let snapshot = Snapshot {
-            complete_ms,
-            protection: Protection::of(&self.broker.effective.settings()),
-            image,
-        };
-        let image = snapshot.image.clone();
-        let mut allowance = last.map(|last| last.allowance).unwrap_or_default();
-        if last.is_some_and(|last| !self.is_due(last, at)) {
-            allowance.spend(at);
+    }
+
+    fn with_snapshots<T>(&self, work: impl FnOnce(&mut Snapshots) -> T) -> T {
+        let generation = self.ownership.lock().generation;
+        let mut snapshots = self.snapshots.lock();
+        if snapshots.generation != generation {
+            *snapshots = Snapshots {
+                generation,
+                ..Snapshots::default()
+            };
         }
-        self.put(name.path(), blocking(move || snapshot.encode()).await)
-            .await?;
-        *written = Some(Written {
-            at,
-            image,
-            allowance,
-            complete_ms,
-            generation,
+        work(&mut snapshots)
+    }
+
+    /// `None` without a recent listing.
+    pub(crate) fn with_catalog<T>(&self, read: impl FnOnce(&Catalog) -> T) -> Option<T> {
+        let now = self.broker.clock.mono();
+        self.with_snapshots(|snapshots| {
+            let catalog = snapshots.catalog.as_ref();
+            let (catalog, _) = catalog.filter(|(_, at)| now.since(*at) < 4 * LIST_INTERVAL)?;
+            Some(read(catalog))
+        })
+    }
+
+    pub(crate) async fn read_catalog(&self) -> Result<Catalog, StoreError> {
+        let (at, writes) = (
+            self.broker.clock.mono(),
+            self.with_snapshots(|it| it.writes),
+        );
+        let catalog = Catalog::of(&self.objects()?.list(SNAPSHOTS.into()).await?);
+        self.with_snapshots(|snapshots| {
+            // Otherwise, it may lack the newest one.
+            if snapshots.writes == writes {
+                snapshots.catalog = Some((catalog.clone(), at));
+            }
         });
-        names.push(name);
-        // A snapshot describes the cluster until the next one. The last one of a former owner stays, because
-        // this cluster may have been restored without some of its topics.
-        let replaced = names
-            .windows(2)
-            .filter(|pair| pair[0].token == pair[1].token && self.is_past_delay(pair[1].time));
-        let unfinished = listed
+        Ok(catalog)
+    }
+
+    async fn delete_expired_snapshots(&self) -> Result<(), StoreError> {
+        let now = self.broker.clock.mono();
+        let period = LIST_INTERVAL.min(self.interval() * 4);
+        let known = self.with_snapshots(|it| it.catalog.clone());
+        let catalog = match known.filter(|(_, at)| now.since(*at) < period) {
+            Some((catalog, _)) => catalog,
+            None => self.read_catalog().await?,
+        };
+        if self.hold_forgotten_topics(&catalog).await? {
+            return Ok(());
+        }
+        let expired = catalog.expired(self.expiry());
+        if !expired.is_empty() {
+            self.delete(&expired).await?;
+            self.read_catalog().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the number of deleted restore points.
+    pub(crate) async fn delete_earlier_points(&self) -> Result<i64, StoreError> {
+        let purged = self.read_catalog().await?.purged();
+        self.delete(&Vec::from_iter(purged.iter().map(|it| it.path())))
+            .await?;
+        self.read_catalog().await?;
+        Ok(purged.iter().filter(|it| it.is_point()).count() as i64)
+    }
+
+    /// If the metadata has gone back, the newest snapshot is the only one that names the topics of that time. It
+    /// then stays for seven days. Returns whether that has happened now.
+    pub(crate) async fn hold_forgotten_topics(
+        &self,
+        catalog: &Catalog,
+    ) -> Result<bool, StoreError> {
+        if self.with_snapshots(|it| it.is_compared) {
+            return Ok(false);
+        }
+        let token = self.broker.metadata.image().own_claim().map(|it| it.token);
+        let names = catalog.up_to(None);
+        let newest = names
+            .first()
+            .filter(|it| Some(it.token) == token && !catalog.is_held(**it));
+        let mut forgotten = Vec::new();
+        if let Some(name) = newest
+            && let Some(snapshot) = if_intact(self.objects()?.snapshot(*name).await)?
+        {
+            forgotten = changes::forgotten_topics(&snapshot.image, &self.broker.controller.image());
+        }
+        let Some(newest) = newest.filter(|_| !forgotten.is_empty()) else {
+            self.with_snapshots(|it| it.is_compared = true);
+            return Ok(false);
+        };
+        let point = names
             .iter()
-            .filter_map(|it| SnapshotName::parse(it.name.strip_suffix(UNFINISHED)?));
-        let unfinished = unfinished.map(|name| name.path() + UNFINISHED);
-        let old: Vec<String> = replaced
-            .map(|pair| pair[0].path())
-            .chain(unfinished)
-            .collect();
-        self.delete(&old).await
+            .find(|it| it.is_point() && it.token == newest.token);
+        for name in HashSet::<u64>::from_iter([newest].into_iter().chain(point).map(|it| it.number))
+        {
+            let hold = SnapshotName {
+                number: name,
+                time: self.broker.record_time(),
+                kind: SnapshotKind::Hold,
+                ..*newest
+            };
+            self.put(hold.path(), Bytes::new()).await?;
+        }
+        self.read_catalog().await?;
+        if !self.with_snapshots(|it| std::mem::replace(&mut it.is_compared, true)) {
+            let count = forgotten.len();
+            forgotten.truncate(NAMED_TOPICS);
+            let message = format!(
+                "The metadata has gone back: the backup has {count} topics that the cluster does not know, such as {}. For seven days, `klamm topic restore TOPIC` brings them back.",
+                forgotten.join(", ")
+            );
+            warn!("{message}");
+            self.broker
+                .events()
+                .record(Event::new(Kind::UploadsCutBack, message).node(self.broker.id));
+        }
+        Ok(true)
     }
 
-    fn is_due(&self, last: &Written, now: Mono) -> bool {
-        now.since(last.at) >= SNAPSHOT_INTERVAL.min(self.interval())
+    async fn write_snapshot_if_due(&self) -> Result<(), StoreError> {
+        let (now, image) = (
+            self.broker.clock.mono(),
+            Arc::clone(&self.broker.metadata.image()),
+        );
+        let (last, is_compared) = self.with_snapshots(|it| (it.written.clone(), it.is_compared));
+        let interval = if self.has_points() {
+            SNAPSHOT_INTERVAL
+        } else {
+            SNAPSHOT_INTERVAL.min(self.interval())
+        };
+        let is_due = |last: &Written| {
+            last.image.offset() != image.offset()
+                && (now.since(last.at) >= interval
+                    || (last.allowance.has_room(now)
+                        && changes::matter_for_restore(&last.image, &image)))
+        };
+        if !is_compared || !last.as_ref().is_none_or(is_due) {
+            return Ok(());
+        }
+        if last.is_some_and(|last| now.since(last.at) < interval) {
+            self.with_snapshots(|it| it.written.iter_mut().for_each(|it| it.allowance.spend(now)));
+        }
+        self.write_metadata().await
     }
 
-    fn is_outdated(&self, last: &Written, now: Mono) -> bool {
-        let image = self.broker.metadata.image();
-        last.image.offset() != image.offset()
-            && (self.is_due(last, now)
-                || (last.allowance.has_room(now)
-                    && changes::matter_for_restore(&last.image, &image)))
+    pub(crate) async fn write_snapshot_if_changed(&self) -> Result<(), StoreError> {
+        let last = self.with_snapshots(|it| it.written.clone());
+        let image = Arc::clone(&self.broker.metadata.image());
+        if last.is_some_and(|last| !changes::matter_for_restore(&last.image, &image)) {
+            return Ok(());
+        }
+        self.write_metadata().await
+    }
+
+    async fn write_metadata(&self) -> Result<(), StoreError> {
+        let described = self.describe(DescribeBucketRequest::default()).await;
+        let earlier_ms =
+            self.with_snapshots(|it| it.written.as_ref().map_or(0, |it| it.complete_ms));
+        let snapshot = Snapshot {
+            complete_ms: described.complete_ms.max(earlier_ms),
+            protection: Protection::of(&self.broker.effective.settings()),
+            image: self.with_own_defaults(&Arc::clone(&self.broker.metadata.image())),
+            point: None,
+        };
+        let written =
+            self.write_snapshot(&snapshot, SnapshotKind::Metadata, self.broker.record_time());
+        written.await.map(drop)
+    }
+
+    pub(crate) async fn write_snapshot(
+        &self,
+        snapshot: &Snapshot,
+        kind: SnapshotKind,
+        time: TimestampMs,
+    ) -> Result<SnapshotName, StoreError> {
+        let not_owner = || StoreError::Failed("the cluster does not own the bucket".into());
+        let token = snapshot.image.own_claim().ok_or_else(not_owner)?.token;
+        let number = self.read_catalog().await?.next_number();
+        let name = SnapshotName {
+            number,
+            time,
+            token,
+            kind,
+        };
+        let copy = snapshot.clone();
+        self.put(name.path(), blocking(move || copy.encode()).await)
+            .await?;
+        let at = self.broker.clock.mono();
+        self.with_snapshots(|snapshots| {
+            snapshots.writes += 1;
+            snapshots
+                .catalog
+                .iter_mut()
+                .for_each(|(it, _)| it.add(name));
+            let last = snapshots.written.as_ref();
+            if last.is_none_or(|it| it.image.offset() <= snapshot.image.offset()) {
+                snapshots.written = Some(Written {
+                    at,
+                    image: snapshot.image.clone(),
+                    allowance: last.map(|it| it.allowance).unwrap_or_default(),
+                    complete_ms: snapshot.complete_ms,
+                });
+            }
+        });
+        Ok(name)
+    }
+
+    /// The names of the topics whose uploads are on.
+    pub(crate) fn uploaded_topics(&self, image: &MetadataImage) -> HashSet<Arc<str>> {
+        let settings = self.broker.effective.settings();
+        let names = image.topics().iter().map(|topic| topic.name.clone());
+        names
+            .filter(|name| changes::config_of(&settings, image, name).is_uploaded())
+            .collect()
     }
 
     /// A node that has always been alone has not published its defaults. Without them, a restored node would
     /// apply a retention of seven days.
-    fn image_with_own_defaults(&self) -> MetadataImage {
-        let (mut image, broker_id) = (
-            MetadataImage::clone(&self.broker.metadata.image()),
-            self.broker.id,
-        );
+    pub(crate) fn with_own_defaults(&self, image: &MetadataImage) -> MetadataImage {
+        let (mut image, broker_id) = (image.clone(), self.broker.id);
         let directory = image
             .broker(broker_id)
             .and_then(|own| own.log_dirs.first().copied());
@@ -155,64 +322,5 @@ impl Tier {
             replayed.expect("defaults always apply");
         }
         image
-    }
-
-    fn is_past_delay(&self, time: TimestampMs) -> bool {
-        let delay = self.broker.config().bucket.delete_delay_ms;
-        self.broker
-            .deletion_time()
-            .is_some_and(|now| now.saturating_sub(time) >= delay)
-    }
-
-    /// A topic is forgotten only after a listing that finds nothing, because an upload may have been under way.
-    async fn empty_deleted_topics(&self) -> Result<(), StoreError> {
-        let Some(now) = self.broker.deletion_time() else {
-            return Ok(());
-        };
-        let deleted: Vec<(TopicId, TimestampMs)> = self
-            .broker
-            .metadata
-            .image()
-            .bucket()
-            .deleted_topics()
-            .collect();
-        let undated = deleted.iter().filter(|(_, time)| *time == 0);
-        let mut request = ChangeBucketRequest {
-            deleted: undated
-                .map(|(id, _)| *id)
-                .take(100 * TOPICS_PER_ROUND)
-                .collect(),
-            deleted_ms: now,
-            ..ChangeBucketRequest::default()
-        };
-        let due = deleted
-            .iter()
-            .filter(|(_, time)| *time != 0 && self.is_past_delay(*time));
-        for (id, _) in due.take(TOPICS_PER_ROUND) {
-            let folder = topic_folder(*id);
-            let listed = self.objects()?.list(folder.clone()).await?;
-            let own = listed.iter().filter(|it| {
-                it.name
-                    .split_once('/')
-                    .and_then(|(_, name)| Object::parse(name))
-                    .is_some()
-            });
-            let names: Vec<String> = own.map(|it| format!("{folder}/{}", it.name)).collect();
-            if names.is_empty() {
-                request.emptied.push(*id);
-                continue;
-            }
-            self.delete(&names).await?;
-            info!(
-                folder,
-                objects = names.len(),
-                "deleted the objects of a deleted topic"
-            );
-        }
-        if !request.deleted.is_empty() || !request.emptied.is_empty() {
-            // The next round repeats it.
-            let _ = self.change(&self.broker.controller, request).await;
-        }
-        Ok(())
     }
 }

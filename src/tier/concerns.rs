@@ -11,14 +11,13 @@ use crate::troubles::{BadObject, Failing};
 use crate::upload::Led;
 use klamm_base::concerns::Concern;
 use klamm_base::time::Mono;
+use klamm_protocol::bucket::is_late;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// A store may fail for some seconds without a reason to look at it.
 const FAILING_FOR: Duration = Duration::from_secs(10);
 /// A download is repeated only while a consumer reads. This is a little more than its timeout.
 const RECENT: Duration = Duration::from_secs(40);
-/// A backup is late after twice its interval and this time.
-const LATE_MARGIN_MS: i64 = 60_000;
 
 const UNUSABLE: &str = "bucket-unusable";
 const FAILING: &str = "bucket-requests-fail";
@@ -31,6 +30,7 @@ impl Tier {
         loop {
             sleep(INTERVAL).await;
             self.shrink_cache();
+            self.abandon_silent_cut();
             self.forget_past_troubles();
             let unusable = self.unusable();
             let only = |concern: Option<Concern>| concern.map(|concern| (String::new(), concern));
@@ -68,7 +68,15 @@ impl Tier {
     fn unusable(&self) -> Option<Concern> {
         let obstacle = self.ownership.lock().obstacle()?;
         let needs_it = |led: &Led| led.state.config.is_uploaded() || led.state.has_released;
-        let is_needed = self.url.is_some() || self.uploader.led.lock().values().any(needs_it);
+        // Only the controller's node writes the metadata and the restore points.
+        let is_keeper = || {
+            self.is_controller()
+                && !self
+                    .uploaded_topics(&self.broker.metadata.image())
+                    .is_empty()
+        };
+        let is_needed =
+            self.url.is_some() || self.uploader.led.lock().values().any(needs_it) || is_keeper();
         let at = self
             .url
             .as_ref()
@@ -108,11 +116,16 @@ impl Tier {
                 "read from the bucket",
                 troubles.downloads.as_ref().filter(|it| is_recent(it, now)),
             ),
+            ("upload the metadata", troubles.cluster.as_ref()),
             (
-                "upload the metadata, or delete the objects of deleted topics",
-                troubles.cluster.as_ref(),
+                "delete the objects of deleted topics",
+                troubles.deleted_topics.as_ref(),
             ),
-            ("delete objects", troubles.deletions.as_ref()),
+            // The partition may have another leader by now.
+            (
+                "delete objects",
+                troubles.deletions.as_ref().filter(|it| is_recent(it, now)),
+            ),
         ];
         let mut others = others.into_iter();
         let other = others.find_map(|(what, failing)| {
@@ -126,18 +139,40 @@ impl Tier {
     }
 
     fn late(&self) -> Option<Concern> {
+        let interval_ms = self.broker.config().bucket.copy_interval_ms;
+        if !self.has_points() {
+            return self.late_upload(interval_ms);
+        }
+        if !is_late(self.unconfirmed_ms(), interval_ms) {
+            return None;
+        }
         let (now, led) = (self.moment(), self.uploader.led.lock());
-        let limit = self
-            .broker
-            .config()
-            .bucket
-            .copy_interval_ms
-            .saturating_mul(2)
-            .saturating_add(LATE_MARGIN_MS);
+        let waiting_ms = led.values().map(|led| led.age_ms(now)).max().unwrap_or(0);
+        let age = self.age(&led, waiting_ms);
+        // One node speaks for the cluster, unless it is silent.
+        let speaks = self.is_controller()
+            || (age.is_outdated && led.values().any(|it| it.state.config.is_uploaded()));
+        if !speaks || !is_late(age.ms, interval_ms) {
+            return None;
+        }
+        let why = match age.obstacle {
+            _ if age.is_outdated => "the controller's node does not report on the bucket".into(),
+            Some(obstacle) => obstacle,
+            None => "the uploads for the next one have not ended".into(),
+        };
+        Some(Concern {
+            problem: format!("The backup has had no complete restore point for {} minutes: {why}.", age.ms / 60_000),
+            advice: "`klamm backup now` names all partitions that are behind, and `klamm cluster bucket` shows what waits. The first upload of existing records takes a while.".into(),
+        })
+    }
+
+    /// Until all nodes know restore points.
+    fn late_upload(&self, interval_ms: i64) -> Option<Concern> {
+        let (now, led) = (self.moment(), self.uploader.led.lock());
         let oldest = led
             .values()
             .max_by_key(|led| led.age_ms(now))
-            .filter(|led| led.age_ms(now) > limit)?;
+            .filter(|led| is_late(led.age_ms(now), interval_ms))?;
         let state = &oldest.state;
         let advice = if state.high_watermark < state.log_end
             && state.waiting_bytes > 0

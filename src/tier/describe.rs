@@ -27,7 +27,11 @@ impl Tier {
         if !self.has_bucket(&image) {
             return DescribeBucketResponse::default();
         }
+        let is_surveyed = self.uploader.catch_up().await;
         let mut all = self.describe_here();
+        if !is_surveyed && all.has_points {
+            self.doubt(&mut all);
+        }
         if !request.is_local && image.klamm_version() >= 2 {
             let others = image
                 .brokers()
@@ -40,7 +44,7 @@ impl Tier {
             all.nodes.sort_by_key(|node| node.node_id);
             all.topics = sums(all.topics);
             if all.partitions as usize != image.topics().partition_count() {
-                all.complete_ms = 0;
+                self.doubt(&mut all);
             }
             let without = all
                 .topics
@@ -52,6 +56,15 @@ impl Tier {
             all.topics.clear();
         }
         all
+    }
+
+    /// Some partitions could not be looked at, so they may have new records.
+    fn doubt(&self, described: &mut DescribeBucketResponse) {
+        if !described.has_points {
+            described.complete_ms = 0;
+        } else if described.age_ms == 0 {
+            described.age_ms = self.unconfirmed_ms().max(1);
+        }
     }
 
     async fn ask_node(&self, node: BrokerId) -> Option<DescribeBucketResponse> {
@@ -73,7 +86,7 @@ impl Tier {
     }
 
     /// Locks no partition.
-    fn describe_here(&self) -> DescribeBucketResponse {
+    pub(crate) fn describe_here(&self) -> DescribeBucketResponse {
         let (ownership, now) = (self.ownership.lock().clone(), self.moment());
         let led = self.uploader.led.lock();
         let topics = led.values().map(|led| {
@@ -99,7 +112,7 @@ impl Tier {
             Standing::Waiting => Some("the cluster has not claimed the bucket yet, which needs this version of klamm on all nodes".into()),
             _ => ownership.obstacle().map(|obstacle| obstacle.problem),
         };
-        DescribeBucketResponse {
+        let mut described = DescribeBucketResponse {
             has_bucket: true,
             owners: ownership
                 .owners
@@ -121,7 +134,14 @@ impl Tier {
             }],
             topics,
             ..DescribeBucketResponse::default()
+        };
+        if self.has_points() {
+            let age = self.age(&led, described.age_ms);
+            (described.age_ms, described.complete_ms) = (age.ms, age.complete_ms);
+            (described.point_ms, described.obstacle) = (age.point_ms, age.obstacle);
+            described.has_points = true;
         }
+        described
     }
 
     /// `None` without a bucket.
@@ -164,6 +184,8 @@ fn merge(
     }
     all.age_ms = all.age_ms.max(part.age_ms);
     all.complete_ms = all.complete_ms.min(part.complete_ms);
+    all.point_ms = all.point_ms.max(part.point_ms);
+    all.obstacle = all.obstacle.take().or(part.obstacle);
     all.partitions += part.partitions;
     all.nodes.extend(part.nodes);
     all.topics.extend(part.topics);

@@ -1,11 +1,31 @@
 //! Reads whole objects, and tells a bad object from a store that fails.
 
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+
 use crate::format::FormatError;
-use crate::format::index::Index;
-use crate::format::manifest::Manifest;
-use crate::format::names::{Folder, Kind, Object};
+use crate::format::index::{Index, count_intact};
+use crate::format::manifest::{Entry, Manifest};
+use crate::format::names::{Folder, Kind, Object, SnapshotName};
+use crate::format::point::TailPart;
+use crate::format::snapshot::Snapshot;
 use crate::store::{Objects, StoreError};
+use klamm_base::ids::Offset;
 use klamm_base::metadata::uploads::UploadName;
+use klamm_base::tasks::blocking;
+
+const PARALLEL_PAGES: usize = 8;
+
+/// A manifest with the entries of all its pages.
+#[derive(Clone, Debug)]
+pub struct Tree {
+    /// As it is in its object.
+    pub root: Manifest,
+    pub flat: Manifest,
+    pub pages: Vec<UploadName>,
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchError {
@@ -69,5 +89,98 @@ impl Objects {
         (index.entry.name == name)
             .then_some(index)
             .ok_or(FetchError::Damaged)
+    }
+
+    /// The page for which `entry` stands.
+    pub(crate) async fn page(&self, folder: Folder, entry: &Entry) -> Result<Manifest, FetchError> {
+        let page = match entry.page.and_then(|page| page.within) {
+            Some(within) => {
+                let path = folder.path(Object::new(entry.name, Kind::Manifest));
+                let first = u64::from(within.position);
+                let bytes = self.get(path, Some(first..first + u64::from(within.len)));
+                Manifest::decode_range(&bytes.await?, within)?
+            }
+            None => {
+                let path = folder.path(Object::new(entry.name, Kind::Page));
+                Manifest::decode(&self.get(path, None).await?)?
+            }
+        };
+        let is_right = page.is_page_of(entry);
+        is_right.then_some(page).ok_or(FetchError::Damaged)
+    }
+
+    /// Replaces the pages that have some of `offsets` with their entries. Returns their names.
+    pub(crate) async fn expand(
+        &self,
+        folder: Folder,
+        manifest: &mut Manifest,
+        offsets: Range<Offset>,
+    ) -> Result<Vec<UploadName>, FetchError> {
+        let mut names = Vec::new();
+        loop {
+            let is_wanted =
+                |it: &&Entry| it.page.is_some() && it.start < offsets.end && offsets.start < it.end;
+            let wanted: Vec<Entry> = manifest.entries.iter().filter(is_wanted).cloned().collect();
+            if wanted.is_empty() {
+                return Ok(names);
+            }
+            names.extend(wanted.iter().map(|entry| entry.name));
+            let pages = stream::iter(wanted).map(|it| async move { self.page(folder, &it).await });
+            let pages: Vec<Manifest> = pages.buffered(PARALLEL_PAGES).try_collect().await?;
+            for page in pages {
+                let at = manifest.entry_of(page.end - 1).expect("it was found there");
+                manifest.expand(at, page);
+            }
+        }
+    }
+
+    pub(crate) async fn tree_of(&self, folder: Folder, root: Manifest) -> Result<Tree, FetchError> {
+        let mut flat = root.clone();
+        let pages = self.expand(folder, &mut flat, 0..Offset::MAX).await?;
+        Ok(Tree { root, flat, pages })
+    }
+
+    pub(crate) async fn tree(&self, folder: Folder, name: UploadName) -> Result<Tree, FetchError> {
+        self.tree_of(folder, self.manifest(folder, name).await?)
+            .await
+    }
+
+    /// A whole part, verified with its index.
+    pub(crate) async fn part(
+        &self,
+        folder: Folder,
+        index: &Index,
+        number: u32,
+    ) -> Result<Bytes, FetchError> {
+        let path = folder.path(Object::new(index.entry.name, Kind::Part(number)));
+        let bytes = self.get(path, None).await?;
+        let own = index.chunks.iter().filter(|chunk| chunk.part == number);
+        let chunks: Vec<_> = own.copied().collect();
+        let verifying = move || {
+            let is_whole = chunks
+                .last()
+                .is_some_and(|last| last.positions().end == bytes.len() as u64);
+            let is_intact = is_whole && count_intact(&chunks, &bytes) == chunks.len();
+            is_intact.then_some(bytes).ok_or(FetchError::Damaged)
+        };
+        blocking(verifying).await
+    }
+
+    pub(crate) async fn tail(&self, folder: Folder, part: &TailPart) -> Result<Bytes, FetchError> {
+        let path = folder.path(Object::new(part.name, Kind::Tail));
+        let bytes = self.get(path, None).await?;
+        let expected = (part.bytes as usize, part.checksum);
+        let verifying = move || {
+            let is_intact = (bytes.len(), crc32c::crc32c(&bytes)) == expected;
+            is_intact.then_some(bytes).ok_or(FetchError::Damaged)
+        };
+        blocking(verifying).await
+    }
+
+    pub(crate) async fn snapshot(&self, name: SnapshotName) -> Result<Snapshot, FetchError> {
+        let bytes = self.get(name.path(), None).await?;
+        let snapshot = blocking(move || Snapshot::decode(&bytes)).await?;
+        let is_right = snapshot.point.is_some() == name.is_point();
+        is_right.then_some(snapshot).ok_or(FetchError::Damaged)
     }
 }

@@ -1,20 +1,23 @@
 //! The backup and tiered storage (decision 0054).
 //!
 //! Leaders [upload] their records to a bucket, and [read] those that have left the disks. The
-//! controller's node adds [snapshots of the metadata](cluster), so that the cluster can be
-//! [restored](restore). The bucket has the objects, and the metadata says which of them count.
+//! controller's node adds [restore points](point) and [snapshots of the metadata](cluster), so that the cluster
+//! can be [restored](restore). The bucket has the objects, and the metadata says which of them count.
 //!
-//! Invariant: no write, replication, election or start waits for anything in this crate.
+//! Invariant: no write, replication, election or start waits for the bucket.
 
+mod attachment;
 mod changes;
 mod cluster;
 mod concerns;
+mod deleted_topics;
 mod describe;
 mod fetch;
 pub mod format;
 mod listing;
 mod owner;
 mod pace;
+mod point;
 mod read;
 pub mod restore;
 pub mod store;
@@ -26,11 +29,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::cluster::Snapshots;
 use self::owner::Ownership;
+use self::point::Points;
 use self::read::Reads;
 use self::store::{Objects, Store, StoreError};
 use self::troubles::Troubles;
@@ -41,9 +46,9 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::bucket::StoreMetrics;
 use klamm_base::tasks::spawn_vital;
 use klamm_base::{ApiError, ErrorCode};
-use klamm_broker::{Broker, bucket};
+use klamm_broker::Broker;
 use klamm_controller::ControllerHandle;
-use klamm_protocol::bucket::{ChangeBucketRequest, DescribeBucketResponse};
+use klamm_protocol::bucket::ChangeBucketRequest;
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -58,6 +63,9 @@ pub struct Tier {
     troubles: Mutex<Troubles>,
     uploader: Uploader,
     reads: Reads,
+    snapshots: Mutex<Snapshots>,
+    points: Points,
+    started: Instant,
     runtime: tokio::runtime::Handle,
     stop: CancellationToken,
 }
@@ -93,6 +101,9 @@ impl Tier {
             troubles: Mutex::default(),
             uploader: Uploader::default(),
             reads: Reads::default(),
+            snapshots: Mutex::default(),
+            points: Points::default(),
+            started: Instant::now(),
             runtime: tokio::runtime::Handle::current(),
             stop: stop.clone(),
         });
@@ -100,44 +111,6 @@ impl Tier {
         let running = stop.clone().run_until_cancelled_owned(tier.clone().run());
         spawn_vital("bucket", tasks.track_future(running));
         tier
-    }
-
-    fn attach(self: &Arc<Self>) {
-        const STOPPING: ErrorCode = ErrorCode::NotLeaderOrFollower;
-        let [read, search, describe, take] = [(); 4].map(|()| Arc::downgrade(self));
-        let _ = self
-            .broker
-            .replicas
-            .bucket
-            .set(Box::new(move |wanted, signal| {
-                read.upgrade().ok_or(STOPPING)?.read(wanted, signal)
-            }));
-        let _ = self.broker.front.bucket.set(bucket::Bucket {
-            search: Box::new(move |range, wanted| {
-                let tier = search.upgrade();
-                Box::pin(async move { tier.ok_or(STOPPING)?.search(range, wanted).await })
-            }),
-            describe: Box::new(move |request| {
-                let tier = describe.upgrade();
-                Box::pin(async move {
-                    match tier {
-                        Some(tier) => tier.describe(request).await,
-                        None => DescribeBucketResponse {
-                            error_code: ErrorCode::NotController.code(),
-                            ..DescribeBucketResponse::default()
-                        },
-                    }
-                })
-            }),
-            take_over: Box::new(move |controller| {
-                let tier = take.upgrade();
-                Box::pin(async move {
-                    tier.ok_or(ErrorCode::NotController)?
-                        .take_over(&controller)
-                        .await
-                })
-            }),
-        });
     }
 
     async fn run(self: Arc<Self>) {
@@ -152,6 +125,9 @@ impl Tier {
             task("uploads").keep_running(|| self.clone().upload()),
             task("upload-commits").keep_running(|| self.clone().commit_uploads()),
             task("metadata-backup").keep_running(|| self.clone().keep_cluster()),
+            task("restore-points").keep_running(|| self.clone().take_points()),
+            task("oldest-restore-point").keep_running(|| self.clone().follow_oldest_point()),
+            task("deleted-topics").keep_running(|| self.clone().keep_deleting_topics()),
             task("bucket-watch").keep_running(|| self.clone().raise_concerns()),
         );
     }

@@ -2,11 +2,16 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use crate::format::manifest::{Entry, Manifest};
+use crate::fetch::Tree;
+use crate::format::manifest::Entry;
 use crate::format::names::{Kind, Object};
 use crate::store::Listed;
-use klamm_base::ids::TimestampMs;
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::metadata::uploads::{UploadName, Uploads};
+
+/// No index is smaller.
+const LEAST_INDEX_BYTES: u64 = 28;
 
 /// With their sizes.
 #[derive(Debug, Default)]
@@ -51,89 +56,164 @@ impl Listing {
     pub fn has(&self, entry: &Entry) -> bool {
         let parts = entry.objects().filter(|object| object.kind != Kind::Index);
         let bytes: u64 = parts.filter_map(|part| self.0.get(&part)).sum();
-        bytes == entry.bytes && self.missing(entry).next().is_none()
+        let index = self.size(Object::new(entry.name, Kind::Index));
+        bytes == entry.bytes
+            && index >= Some(LEAST_INDEX_BYTES)
+            && self.missing(entry).next().is_none()
+    }
+
+    pub fn size(&self, object: Object) -> Option<u64> {
+        self.0.get(&object).copied()
+    }
+
+    /// An object to blame if the entry is not [complete](Self::has), and whether it is missing.
+    pub fn fault(&self, entry: &Entry) -> Option<(Object, bool)> {
+        if let Some(missing) = self.missing(entry).next() {
+            return Some((missing, true));
+        }
+        let index = Object::new(entry.name, Kind::Index);
+        let wrong = if self.size(index) < Some(LEAST_INDEX_BYTES) {
+            index
+        } else {
+            Object::new(entry.name, Kind::Part(0))
+        };
+        (!self.has(entry)).then_some((wrong, false))
     }
 }
 
-/// Those of `objects` that will never count again, the manifests first. `manifest` is that of `committed`.
+/// Uploads whose objects must stay.
+#[derive(Clone, Copy)]
+pub struct Kept<'a> {
+    pub uploads: &'a Uploads,
+    /// Their manifest.
+    pub tree: Option<&'a Tree>,
+}
+
+/// What `klamm backup purge` gives up in addition.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Purge {
+    /// The records below this offset go even from the oldest restore point.
+    pub deleted_before: Offset,
+}
+
+/// Those of `objects` that neither the partition nor a restore point will ever need.
+/// `oldest` is the partition in the oldest restore point that is kept.
 ///
-/// Only commit *n* can add an object of sequence *n*. So the rule is safe with outdated metadata, and needs
-/// a clock only to end a hold. Without a trusted time, a hold lasts.
+/// Only commit *n* can add an object of sequence *n*. So an object that a commit no longer names is in no later
+/// restore point either, and the rule is safe with outdated metadata. It needs a clock only to end a hold.
+/// Without a trusted time, a hold lasts.
 pub fn garbage(
     objects: impl Iterator<Item = Object>,
-    committed: &Uploads,
-    manifest: Option<&Manifest>,
+    committed: Kept<'_>,
+    oldest: Kept<'_>,
+    purge: Option<Purge>,
     now: Option<TimestampMs>,
 ) -> Vec<Object> {
-    assert_eq!(
-        committed.manifest.is_some(),
-        manifest.is_some(),
-        "garbage is found with the committed manifest"
-    );
-    let entries = manifest.into_iter().flat_map(|manifest| &manifest.entries);
-    let named: HashSet<UploadName> = entries.map(|entry| entry.name).collect();
-    let own = committed.manifest.as_ref().map(|summary| summary.name);
-    let is_held = now.is_none_or(|now| now < committed.hold.until_ms);
-    let lowest = if is_held {
-        committed.hold.below_sequence
+    let oldest = if has_bug(Bug::GarbageOfRestorePoints) {
+        committed
     } else {
-        0
+        oldest
+    };
+    let deleted_before = purge.map_or(0, |it| it.deleted_before);
+    let mut named: HashSet<UploadName> = HashSet::new();
+    for kept in [committed, oldest] {
+        assert_eq!(
+            kept.uploads.manifest.is_some(),
+            kept.tree.is_some(),
+            "garbage is found with the manifests"
+        );
+        for tree in kept.tree.iter() {
+            let entries = tree.flat.entries.iter();
+            let entries = entries.filter(|entry| entry.end > deleted_before);
+            named.extend(entries.map(|entry| entry.name));
+            named.extend(&tree.pages);
+        }
+    }
+    let manifests = [committed, oldest].map(|it| it.uploads.manifest.as_ref().map(|it| it.name));
+    let (hold, sequence) = (committed.uploads.hold, committed.uploads.sequence);
+    let is_held = now.is_none_or(|now| now < hold.until_ms);
+    // A purge leaves one restore point, so nothing between that and the committed manifest is needed.
+    let sequences = match purge {
+        Some(_) => 0..=sequence,
+        None if is_held => hold.below_sequence..=sequence.min(oldest.uploads.sequence),
+        None => 0..=sequence.min(oldest.uploads.sequence),
     };
     let is_garbage = |object: &Object| {
-        let is_named = match object.kind {
-            Kind::Manifest => own == Some(object.upload),
-            Kind::Index | Kind::Part(_) => named.contains(&object.upload),
+        let is_needed = match object.kind {
+            Kind::Manifest => manifests.contains(&Some(object.upload)),
+            Kind::Index | Kind::Part(_) | Kind::Page => named.contains(&object.upload),
+            // A restore point uses only tails with its own sequence.
+            Kind::Tail => object.upload.sequence >= oldest.uploads.sequence,
         };
-        (lowest..=committed.sequence).contains(&object.upload.sequence)
-            && (object.is_unfinished || !is_named)
+        let is_leftover = object.is_unfinished && object.kind != Kind::Tail;
+        sequences.contains(&object.upload.sequence) && (is_leftover || !is_needed)
     };
-    let mut garbage: Vec<Object> = objects.filter(is_garbage).collect();
-    garbage.sort_by_key(|object| object.kind != Kind::Manifest);
-    garbage
+    objects.filter(is_garbage).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::tests::{manifest, name};
+    use crate::format::tests::{manifest, name, tree};
     use klamm_base::metadata::uploads::Hold;
+
+    /// After this commit, with the entries from `start` to 30.
+    fn uploads(sequence: i64, start: Offset) -> (Uploads, Tree) {
+        let mut named = manifest(&[0, 10, 20, 30]);
+        named.remove_before(start);
+        let uploads = Uploads {
+            sequence,
+            manifest: Some(named.summary(name(sequence))),
+            ..Uploads::default()
+        };
+        (uploads, tree(named))
+    }
+
+    /// Of the objects of this kind with the sequences 1 to 6.
+    fn found(
+        kind: Kind,
+        both: [&(Uploads, Tree); 2],
+        purge: Option<Purge>,
+        now: Option<TimestampMs>,
+    ) -> Vec<i64> {
+        let [committed, oldest] = both.map(|(uploads, tree)| Kept {
+            uploads,
+            tree: Some(tree),
+        });
+        let objects = (1..=6).map(|it| Object::new(name(it), kind));
+        let found = garbage(objects, committed, oldest, purge, now);
+        found.iter().map(|it| it.upload.sequence).collect()
+    }
 
     #[test]
     fn garbage_is_not_named_not_later_and_not_held() {
-        let mut named = manifest(&[0, 10, 20, 30]);
-        named.remove_before(20);
-        let mut committed = Uploads {
-            sequence: 4,
-            manifest: Some(named.summary(name(4))),
-            ..Uploads::default()
-        };
-        let found = |committed: &Uploads, now| -> Vec<(i64, Kind)> {
-            let objects = (1..=5).flat_map(|it| {
-                [Kind::Index, Kind::Manifest].map(|kind| Object::new(name(it), kind))
-            });
-            let found = garbage(objects, committed, Some(&named), now);
-            found
-                .iter()
-                .map(|it| (it.upload.sequence, it.kind))
-                .collect()
-        };
-        let (index, manifest) = (Kind::Index, Kind::Manifest);
-        let all = [
-            (1, manifest),
-            (2, manifest),
-            (3, manifest),
-            (1, index),
-            (2, index),
-            (4, index),
-        ];
-        assert_eq!(found(&committed, None), all);
-        committed.hold = Hold {
+        let mut now = uploads(4, 20);
+        assert_eq!(found(Kind::Manifest, [&now, &now], None, None), [1, 2, 3]);
+        assert_eq!(found(Kind::Index, [&now, &now], None, None), [1, 2, 4]);
+        now.0.hold = Hold {
             below_sequence: 4,
             until_ms: 100,
         };
-        for now in [None, Some(99)] {
-            assert_eq!(found(&committed, now), [(4, index)]);
+        for time in [None, Some(99)] {
+            assert_eq!(found(Kind::Index, [&now, &now], None, time), [4]);
         }
-        assert_eq!(found(&committed, Some(100)), all);
+        assert_eq!(found(Kind::Index, [&now, &now], None, Some(100)), [1, 2, 4]);
+    }
+
+    #[test]
+    fn the_oldest_restore_point_keeps_its_objects_and_all_later_ones() {
+        let both = [&uploads(6, 20), &uploads(4, 10)];
+        assert_eq!(found(Kind::Index, both, None, None), [1, 4]);
+        assert_eq!(found(Kind::Manifest, both, None, None), [1, 2, 3]);
+        assert_eq!(found(Kind::Tail, both, None, None), [1, 2, 3]);
+    }
+
+    #[test]
+    fn a_purge_keeps_only_the_restore_point_and_the_present() {
+        let both = [&uploads(6, 20), &uploads(4, 10)];
+        let purge = |deleted_before| Some(Purge { deleted_before });
+        assert_eq!(found(Kind::Manifest, both, purge(0), None), [1, 2, 3, 5]);
+        assert_eq!(found(Kind::Index, both, purge(0), None), [1, 4, 5, 6]);
+        assert_eq!(found(Kind::Index, both, purge(20), None), [1, 2, 4, 5, 6]);
     }
 }

@@ -42,6 +42,8 @@ pub enum Standing {
     Former,
     /// Another cluster owns it.
     Foreign,
+    /// This cluster was restored from the bucket, whose owner is still the original.
+    Original,
     /// The node has no URL.
     Unset,
     Failed(String),
@@ -51,6 +53,8 @@ pub enum Standing {
 pub struct Ownership {
     pub standing: Standing,
     pub owners: Vec<Claim>,
+    /// The metadata has a claim, so the cluster may have records that are only in a bucket.
+    has_claimed: bool,
     /// When the last check that found this cluster began.
     confirmed: Option<Mono>,
     /// Raised whenever another cluster may have changed the bucket.
@@ -69,7 +73,7 @@ impl Ownership {
             ),
             Standing::Unmarked => (
                 "this is not the bucket that the cluster has used, or it has been emptied".into(),
-                format!("Correct {URL}, or mount its file system; if the store is restarting, wait. To begin a new backup at this URL, run {TAKE_OVER}; records that are only in the former bucket are then missing."),
+                format!("Correct {URL}, or mount its file system; if the store is restarting, wait. To move the backup here, copy all its objects. To begin a new backup at this URL, run {TAKE_OVER}; records that are only in the former bucket are then missing."),
             ),
             Standing::Former => (
                 "the cluster has used this bucket before, but has taken another one over".into(),
@@ -79,9 +83,17 @@ impl Ownership {
                 let ids: Vec<&str> = self.owners.iter().map(|it| &*it.cluster_id).collect();
                 (
                     format!("the bucket was claimed by the cluster {}", ids.join(" and by ")),
-                    format!("Give each cluster a prefix of its own in {URL}. If this cluster replaces that one, and that one is stopped for good, run {TAKE_OVER}."),
+                    if self.has_claimed {
+                        format!("If that cluster is stopped for good, take the bucket back with {TAKE_OVER}. To keep both, stop this one, copy all objects to another prefix, start it with that URL, and take the copy over.")
+                    } else {
+                        format!("If that cluster is lost, stop this one, and restore it with `klamm cluster recover --from-bucket`. If it runs, give each cluster a prefix of its own in {URL}. To begin a new backup here instead, run {TAKE_OVER}.")
+                    },
                 )
             }
+            Standing::Original => (
+                "this cluster was restored from the bucket, which still belongs to the original".into(),
+                format!("If the original is stopped for good, run {TAKE_OVER}. To keep both, stop this one, copy all objects to another prefix, start it with that URL, and take the copy over. Without the copy, its restored records cannot be read."),
+            ),
             Standing::Failed(why) => (
                 why.clone(),
                 "The node keeps trying, and reads its keys only when it starts. Meanwhile, new records have no backup, and tiered topics fill the disks.".into(),
@@ -103,6 +115,7 @@ fn judge(image: &MetadataImage, owners: &[Claim]) -> Standing {
         (Some(_), []) => Standing::Unmarked,
         (Some(claim), [only]) if **claim == *only && is_own(only) => Standing::Owner,
         (Some(_), [only]) if is_own(only) => Standing::Former,
+        (Some(claim), [only]) if **claim == *only => Standing::Original,
         _ => Standing::Foreign,
     }
 }
@@ -196,6 +209,7 @@ impl Tier {
                 ownership.confirmed = (standing == Standing::Owner).then_some(began);
                 ownership.generation += u64::from(ownership.owners != owners);
                 ownership.owners = owners;
+                ownership.has_claimed = self.broker.metadata.image().bucket().claim().is_some();
                 standing
             }
             Err(_) if self.url.is_none() => Standing::Unset,
@@ -235,16 +249,29 @@ impl Tier {
         if judge(&self.broker.metadata.image(), &owners) == Standing::Owner {
             return Ok(());
         }
-        let token = uuid64::random();
+        // An earlier attempt may have failed after it had added this cluster.
+        let claimed = self
+            .broker
+            .metadata
+            .image()
+            .bucket()
+            .claim()
+            .map(|it| it.token);
+        let is_attempt = |it: &Claim| {
+            *it == self.claim_with(it.token) && Some(it.token) != claimed && owners.len() > 1
+        };
+        let token = owners
+            .iter()
+            .find(|it| is_attempt(it))
+            .map_or_else(uuid64::random, |it| it.token);
+        let others = owners.iter().filter(|it| it.token != token);
+        let others: Vec<String> = others.map(owner_path).collect();
         objects
             .put(owner_path(&self.claim_with(token)), Bytes::new())
             .await
             .map_err(failed)?;
-        if !owners.is_empty() {
-            objects
-                .delete(owners.iter().map(owner_path).collect())
-                .await
-                .map_err(failed)?;
+        if !others.is_empty() {
+            objects.delete(others).await.map_err(failed)?;
         }
         self.record_claim(controller, token, true).await
     }

@@ -38,8 +38,9 @@ pub struct Troubles {
     pub downloads: Option<Failing>,
     /// Of garbage.
     pub deletions: Option<Failing>,
-    /// Of snapshots, and of deleting the objects of deleted topics.
+    /// Of snapshots.
     pub cluster: Option<Failing>,
+    pub deleted_topics: Option<Failing>,
 }
 
 impl Failing {

@@ -5,11 +5,13 @@
 mod explanations;
 mod mock;
 mod objects;
+mod points;
 mod reads;
 mod real_server;
 mod replicas;
 mod restore;
 mod retention;
+mod trust;
 
 use std::collections::BTreeSet;
 use std::fs;

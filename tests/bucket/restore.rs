@@ -8,7 +8,7 @@ use crate::http::client::Http;
 use crate::transactions::by_hand::{Speaks, Txn, patiently};
 
 /// Returns the report of the first dry run that satisfies `is_there`.
-fn await_snapshot(
+pub(super) fn await_snapshot(
     at: &Terminal,
     directory: &Directory,
     is_there: impl Fn(&Value) -> bool,
@@ -22,7 +22,7 @@ fn await_snapshot(
     })
 }
 
-fn has_topic(report: &Value, name: &str) -> bool {
+pub(super) fn has_topic(report: &Value, name: &str) -> bool {
     report["topics"]
         .as_array()
         .unwrap()
@@ -30,7 +30,7 @@ fn has_topic(report: &Value, name: &str) -> bool {
         .any(|it| it["name"] == name)
 }
 
-fn restored(at: &Terminal, directory: &Directory, options: &str) -> (Site, Value) {
+pub(super) fn restored(at: &Terminal, directory: &Directory, options: &str) -> (Site, Value) {
     let report = at.json(&format!(
         "cluster recover --from-bucket {} --data restored {options}",
         directory.url()
@@ -328,9 +328,9 @@ fn a_topic_whose_uploads_were_off_is_not_called_complete() {
 }
 
 /// Records are then uploaded when their segment is closed.
-const DEFAULT_INTERVAL: &str = "remote.copy.interval.ms=3600000";
+pub(super) const DEFAULT_INTERVAL: &str = "remote.copy.interval.ms=3600000";
 
-fn offsets_of(report: &Value, name: &str) -> Option<Range<i64>> {
+pub(super) fn offsets_of(report: &Value, name: &str) -> Option<Range<i64>> {
     let mut topics = report["topics"].as_array()?.iter();
     let partition = &topics.find(|it| it["name"] == name)?["partitions"][0];
     Some(partition["start_offset"].as_i64()?..partition["end_offset"].as_i64()?)

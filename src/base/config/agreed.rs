@@ -291,6 +291,17 @@ impl Settings {
     }
 }
 
+/// The cluster's values of the keys for which a node has a dynamic value of its own.
+pub fn agreed_overrides(nodes: &[NodeValues], dynamic_default: &Overrides) -> Overrides {
+    let is_overridden = |family: &Family| nodes.iter().any(|it| family.is_set_in(&it.dynamic));
+    let agreed = families().filter(is_overridden).filter_map(|family| {
+        let candidates = family.candidates(nodes, dynamic_default);
+        let value = family.rule().combine(&candidates)?.value;
+        Some((family.name().to_owned(), value))
+    });
+    agreed.collect()
+}
+
 /// The values of a node that is gone, without those that all present nodes have set themselves.
 pub fn without_replaced(gone: &Overrides, nodes: &[NodeValues]) -> Overrides {
     let mut rest = gone.clone();

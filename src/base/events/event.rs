@@ -31,6 +31,7 @@ pub enum Kind {
     RecordsSkipped,
     BucketClaimed,
     UploadsCutBack,
+    BackupPurged,
 
     LeaderElected,
     LeaderLost,
@@ -82,9 +83,8 @@ impl Kind {
             ControllerElected | VotersChanged | FeatureChanged | NodeJoined | NodeStarted
             | NodeStopping | NodeFenced | NodeUnfenced | NodeRemoved | NodeDrained
             | NodeResumed | NodeLeaving | NodeStaying | DirectoryFailed | Repaired
-            | RepairFailed | UncleanElection | RecordsSkipped | BucketClaimed | UploadsCutBack => {
-                Part::Cluster
-            }
+            | RepairFailed | UncleanElection | RecordsSkipped | BucketClaimed | UploadsCutBack
+            | BackupPurged => Part::Cluster,
             LeaderElected | LeaderLost | IsrShrunk | IsrExpanded | MoveBegun | MoveEnded
             | MoveCancelled | DiskMoveBegun | DiskMoveEnded | DiskMoveCancelled | Unknown => {
                 Part::Partitions

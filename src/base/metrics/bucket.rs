@@ -11,7 +11,8 @@ metrics! {
     /// [The bucket](backup.md). A node reports the partitions that it leads, once the cluster has a bucket.
     area "Backup and tiered storage";
 
-    /// The age of the oldest record that is not uploaded; 0 if there is none.
+    /// The age of the newest restore point that was found complete in the bucket; 0 if nothing has changed on this
+    /// node since then.
     pub AGE = gauge "klamm_backup_age_seconds" [];
     /// `remote.copy.interval.ms`. The age is normally below it.
     pub INTERVAL = gauge "klamm_backup_interval_seconds" [];

@@ -4,6 +4,7 @@
 use kafka_protocol::messages::*;
 
 use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
+use klamm_protocol::backup::{BackupStepResponse, ListBackupsResponse, RunBackupResponse};
 use klamm_protocol::balance::BalanceResponse;
 use klamm_protocol::bucket::{DescribeBucketResponse, TakeBucketResponse};
 use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
@@ -124,6 +125,9 @@ first_errors! {
     DescribeLinksResponse: own;
     DescribeBucketResponse: own;
     TakeBucketResponse: own;
+    BackupStepResponse: own;
+    ListBackupsResponse: own;
+    RunBackupResponse: own;
     DescribeEventsResponse: own;
     CopyEventsResponse:;
     PeerHelloResponse: own;

@@ -15,6 +15,7 @@ pub(super) mod requests {
     pub use kafka_protocol::messages::*;
 
     pub use klamm_protocol::agreement::{CompareNodesRequest, CompareTransactionsRequest};
+    pub use klamm_protocol::backup::{BackupStepRequest, ListBackupsRequest, RunBackupRequest};
     pub use klamm_protocol::balance::BalanceRequest;
     pub use klamm_protocol::bucket::{DescribeBucketRequest, TakeBucketRequest};
     pub use klamm_protocol::events::{CopyEventsRequest, DescribeEventsRequest};
@@ -174,6 +175,9 @@ macro_rules! each_api {
         DescribeLinks(DescribeLinksRequest) 0..=0 => cluster::links::describe [access: Commands] [needs Describe];
         DescribeBucket(DescribeBucketRequest) 0..=0 => cluster::bucket::describe [access: Commands] [needs Describe];
         TakeBucket(TakeBucketRequest) 0..=0 => cluster::bucket::take [access: Commands] [needs Alter];
+        BackupStep(BackupStepRequest) 0..=0 => cluster::bucket::step [access: Nodes];
+        ListBackups(ListBackupsRequest) 0..=0 => cluster::bucket::list [access: Commands] [needs Describe];
+        RunBackup(RunBackupRequest) 0..=0 => cluster::bucket::run [access: Commands] [needs Alter];
     } };
 }
 pub(super) use each_api;

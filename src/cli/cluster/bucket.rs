@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use tokio::time::{Instant, sleep};
 
+use crate::backup::state::{describe, judge};
 use crate::choice::is_confirmed;
 use crate::error::{CliError, Result};
 use crate::output::{Format, Table, note};
@@ -19,7 +20,7 @@ const SETTLING: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(
-    after_help = "Sizes are those of one replica. AGE is that of the oldest record without a backup. The exit code is 1 if a node uploads nothing.
+    after_help = "Sizes are those of one replica. AGE is that of the oldest record that is not uploaded. The exit code is 1 if a node uploads nothing, or if the newest complete restore point is older than twice the interval and a minute.
 
 Only one cluster owns a bucket, and only the owner writes and deletes objects. A cluster that was restored from the bucket reads it until --take-over. Take a bucket over only if its owner is stopped for good: both clusters would otherwise delete objects that the other one needs.
 
@@ -38,7 +39,7 @@ pub struct Bucket {
 
 impl Bucket {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        let mut backup = describe(client).await?;
+        let mut backup = describe(client, true).await?;
         if self.take_over && !backup.is_owner {
             if !self.yes {
                 confirm(&backup).await?;
@@ -49,36 +50,12 @@ impl Bucket {
                 && Instant::now() < deadline
             {
                 sleep(SETTLING / 50).await;
-                backup = describe(client).await?;
+                backup = describe(client, true).await?;
             }
         }
         format.print(&backup, || text(&backup))?;
-        let problems = backup.nodes.iter().filter_map(|node| {
-            Some(format!(
-                "Node {} uploads nothing: {}.",
-                node.id,
-                node.problem.as_ref()?
-            ))
-        });
-        let items: Vec<String> = problems.collect();
-        if items.is_empty() {
-            return Ok(());
-        }
-        Err(CliError::Several {
-            message: "new records may have no backup".into(),
-            items,
-            tip: Some("'klamm cluster status' says what to do".into()),
-        })
+        judge(&backup)
     }
-}
-
-async fn describe(client: &Client) -> Result<Backup> {
-    client.backup(true).await?.ok_or_else(|| {
-        CliError::failed_with_tip(
-            "the cluster has no bucket",
-            "start its nodes with --set remote.log.storage.url=s3://BUCKET/PREFIX; docs/backup.md has more",
-        )
-    })
 }
 
 async fn confirm(backup: &Backup) -> Result {
@@ -115,7 +92,7 @@ fn text(backup: &Backup) -> String {
     };
     let interval = span(backup.interval_seconds);
     let head = format!(
-        "Bucket: {url}\nOwner: {owner}\nLongest wait for an upload: {interval}\n{}\n",
+        "Bucket: {url}\nOwner: {owner}\nTime between restore points: {interval}\n{}\n",
         backup.summary
     );
     let topics = backup.topics.as_deref().unwrap_or_default();

@@ -107,7 +107,9 @@ pub fn of(path: &Path) -> Option<Kind> {
         _ if offsets::ALL.contains(&name) => Kind::OffsetCheckpoint,
         "voter" | "committed" if is_metadata => Kind::QuorumState,
         // A part of an upload in a bucket.
-        _ if Object::parse(name).is_some_and(|it| matches!(it.kind, ObjectKind::Part(_))) => {
+        _ if Object::parse(name)
+            .is_some_and(|it| matches!(it.kind, ObjectKind::Part(_) | ObjectKind::Tail)) =>
+        {
             Kind::Log {
                 base_offset: 0,
                 records: Records::Plain,

@@ -7,7 +7,7 @@ use crate::decision::Decision;
 use crate::{Controller, overrides};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::config::agreed::{Difference, NodeValues, without_replaced};
+use klamm_base::config::agreed::{Difference, NodeValues, agreed_overrides, without_replaced};
 use klamm_base::config::problem::Problem;
 use klamm_base::config::{Overrides, Settings};
 use klamm_base::ids::BrokerId;
@@ -59,6 +59,12 @@ impl ClusterSettings {
             differences,
             problems,
         }
+    }
+
+    /// The defaults that apply to the whole cluster because single nodes have dynamic values. They must outlive
+    /// these nodes in a restore.
+    pub fn overrides_of_nodes(image: &MetadataImage) -> Overrides {
+        agreed_overrides(&published(image), &dynamic(image, ""))
     }
 }
 

@@ -137,6 +137,27 @@ impl State {
 }
 
 impl ShareShard {
+    /// The records that remove all state at or above the ends of restored partitions.
+    pub fn lowered(&self, end_of: impl Fn(&ShareKey) -> Option<Offset>) -> Vec<Record> {
+        let lowered = self.states.iter().filter_map(|(key, state)| {
+            let end = end_of(key)?;
+            let current = &state.current;
+            let state_batches = below(end, &current.state_batches);
+            if current.start_offset <= end && state_batches == current.state_batches {
+                return None;
+            }
+            let snapshot = Snapshot {
+                snapshot_epoch: current.snapshot_epoch.wrapping_add(1),
+                start_offset: current.start_offset.min(end),
+                delivery_complete_count: complete_count(&state_batches),
+                state_batches,
+                ..*current
+            };
+            Some(Record::Snapshot(key.clone(), Some(snapshot)))
+        });
+        lowered.collect()
+    }
+
     fn decide(
         &self,
         at: &At,

@@ -25,7 +25,7 @@ use crate::shard::Producer;
 use crate::shards::{Later, Shards, Started};
 use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
-use klamm_base::ids::{LeaderEpoch, ProducerId, TopicPartition};
+use klamm_base::ids::{LeaderEpoch, Offset, ProducerId, TopicPartition};
 use klamm_base::tasks::Restarter;
 
 /// Longest time that a reply waits for its commit. Kafka uses the timeout of the request.
@@ -164,6 +164,26 @@ impl TransactionCoordinator {
             let mailbox = self.shards.mailbox(partition)?;
             let answer = mailbox.submit(TransactionRequest::WillEnd(open.clone()));
             Some(async move { Some((partition, Vec::<usize>::from(answer.await.ok()?))) })
+        };
+        let answers: Vec<_> = self.shards.led().into_iter().filter_map(ask).collect();
+        Box::pin(async move { join_all(answers).await.into_iter().flatten().collect() })
+    }
+
+    /// Holds new commits for at most `limit`. Returns the shards whose earlier commits have got all their
+    /// markers, each with the end of its log.
+    pub fn hold_commits(&self, cut: i64, limit: Duration) -> Later<Vec<(i32, Offset)>> {
+        self.ask_about_hold(&TransactionRequest::Hold { cut, limit })
+    }
+
+    /// Returns the shards whose hold has lasted until now.
+    pub fn release_commits(&self, cut: i64) -> Later<Vec<(i32, Offset)>> {
+        self.ask_about_hold(&TransactionRequest::Release { cut })
+    }
+
+    fn ask_about_hold(&self, request: &TransactionRequest) -> Later<Vec<(i32, Offset)>> {
+        let ask = |partition: i32| {
+            let answer = self.shards.mailbox(partition)?.submit(request.clone());
+            Some(async move { Some((partition, Option::<Offset>::from(answer.await.ok()?)?)) })
         };
         let answers: Vec<_> = self.shards.led().into_iter().filter_map(ask).collect();
         Box::pin(async move { join_all(answers).await.into_iter().flatten().collect() })

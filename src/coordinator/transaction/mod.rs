@@ -22,6 +22,7 @@ pub mod coordinator;
 pub mod describe;
 mod end_transaction;
 mod expiry;
+mod hold;
 mod init_producer_id;
 pub mod metadata;
 pub mod record;

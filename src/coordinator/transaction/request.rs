@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_protocol::messages::ListTransactionsRequest;
 use kafka_protocol::messages::describe_transactions_response::TransactionState as Described;
@@ -14,7 +15,7 @@ use super::state::TransactionState;
 use super::work::{Finished, Work};
 use crate::shard::{At, Producer, RequestId, TransactionResult, responses};
 use klamm_base::ErrorCode;
-use klamm_base::ids::{ProducerId, TopicPartition};
+use klamm_base::ids::{Offset, ProducerId, TopicPartition};
 use klamm_base::pattern::{Alphabet, Pattern};
 use klamm_base::time::Mono;
 
@@ -166,6 +167,14 @@ pub enum TransactionRequest {
     Compare(SeenEpoch),
     /// Which of these transactions, each open in a partition, get a marker from this shard.
     WillEnd(Arc<[(ProducerId, TopicPartition)]>),
+    /// Decides no commit for at most `limit`, while a restore point is cut.
+    Hold {
+        cut: i64,
+        limit: Duration,
+    },
+    Release {
+        cut: i64,
+    },
     Describe(Vec<StrBytes>),
     List(Arc<TransactionFilter>),
     Reconfigure(Arc<TransactionConfig>),
@@ -199,6 +208,7 @@ responses! {
         Described(Vec<Described>),
         Listed(Vec<Listed>),
         Known(Vec<usize>),
+        Held(Option<Offset>),
         Done(()),
     }
 }

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 
 use super::config::TransactionConfig;
+use super::hold::Holding;
 use super::metadata::TransactionMetadata;
 use super::record::Record;
 use super::request::{TransactionRequest, TransactionResponse, Waiting};
@@ -37,6 +38,10 @@ pub(super) enum Timer {
     Expiry,
     /// A request has waited too long for the end of a transaction.
     Waiting(StrBytes),
+    /// A hold has lasted too long, or the next commit after it is due.
+    Hold,
+    /// Check whether a hold still waits for markers.
+    Settled,
 }
 
 #[derive(Debug)]
@@ -52,6 +57,7 @@ pub struct TransactionShard {
     pub(super) waiting: HashMap<StrBytes, Vec<Waiting>>,
     pub(super) timers: Timers<Timer>,
     pub(super) expiry_clock: ExpiryClock,
+    pub(super) holding: Holding,
     work: WorkQueue,
 }
 
@@ -66,6 +72,7 @@ impl TransactionShard {
             waiting: HashMap::new(),
             timers: Timers::default(),
             expiry_clock: ExpiryClock::default(),
+            holding: Holding::default(),
             work: WorkQueue::default(),
         }
     }
@@ -186,6 +193,7 @@ impl TransactionShard {
         }
         let complete = self.transactions[&finished.id].complete(at.wall_ms);
         self.work.drop_markers(finished);
+        self.check_hold_soon(at);
         self.look_for_expired_later(at);
         let mut records = vec![Record::of(
             &finished.id,
@@ -267,6 +275,8 @@ impl Shard for TransactionShard {
             TransactionRequest::Verify(_)
                 | TransactionRequest::TakeWork { .. }
                 | TransactionRequest::WillEnd(_)
+                | TransactionRequest::Hold { .. }
+                | TransactionRequest::Release { .. }
                 | TransactionRequest::Describe(_)
                 | TransactionRequest::List(_)
         )
@@ -279,7 +289,9 @@ impl Shard for TransactionShard {
             TransactionRequest::Verify(request) => {
                 Effects::reply(id, self.verify_partitions(&request).into())
             }
-            TransactionRequest::End(request) => self.end_transaction(at, id, &request),
+            TransactionRequest::End(request) => self.end_unless_held(at, id, request),
+            TransactionRequest::Hold { cut, limit } => self.hold(at, id, cut, limit),
+            TransactionRequest::Release { cut } => self.release(at, id, cut),
             TransactionRequest::FenceTimedOut {
                 id: name,
                 producer,
@@ -311,6 +323,8 @@ impl Shard for TransactionShard {
                 self.look_for_timed_out(at);
                 Effects::default()
             }
+            Some(Timer::Hold) => self.continue_commits(at),
+            Some(Timer::Settled) => self.with_settled(at, Effects::default()),
             Some(Timer::Expiry) => self.expire(at),
             Some(Timer::Waiting(id)) => self.give_up_waiting(at, &id),
         };

@@ -43,7 +43,7 @@ pub use self::state::Acks;
 use self::state::{State, raise};
 use self::upkeep::NO_SUSPICION;
 pub use self::upkeep::PurgeQuestion;
-pub use self::uploads::UploadState;
+pub use self::uploads::{UploadStamp, UploadState};
 pub use self::watch::{Awaited, OffsetWatch};
 use crate::waiters::Signals;
 use klamm_base::config::topic::TopicConfig;

@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tracing::{error, warn};
@@ -17,7 +18,7 @@ use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs};
 use klamm_base::metadata::PartitionRegistration;
 use klamm_base::metadata::uploads::Uploads;
 use klamm_storage::transaction_index::AbortedTxn;
-use klamm_storage::{Log, ReadError, ReadPlan};
+use klamm_storage::{Cut, Log, ReadError, ReadPlan};
 
 /// A partition at its leader, for the decision what to upload.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +33,7 @@ pub struct UploadState {
     pub highest_start: Offset,
     /// The base offset of the active segment.
     pub closed_to: Offset,
+    /// See [`Log::settled_end`].
     pub stable_end: Offset,
     pub high_watermark: Offset,
     pub durable_end: Offset,
@@ -51,7 +53,13 @@ pub struct UploadState {
     pub applies_retention: bool,
     /// See [`Log::is_damaged`].
     pub is_damaged: bool,
+    /// The uploads have yet to reach it.
+    pub cut: Option<Arc<Cut>>,
 }
+
+/// Differs whenever the [`UploadState`] may need another decision, and is much cheaper to read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UploadStamp([i64; 10]);
 
 /// Whether the log lacks the last uploaded record, or has another one in its place.
 fn differs(log: &Log) -> bool {
@@ -160,7 +168,7 @@ impl Partition {
         let stable_end = if has_bug(Bug::UploadAboveStable) {
             log.log_end_offset()
         } else {
-            log.last_stable_offset()
+            log.settled_end()
         };
         Some(UploadState {
             led_since: leadership.led_since,
@@ -188,7 +196,36 @@ impl Partition {
             has_released: log.has_released(),
             applies_retention: log.applies_retention(),
             is_damaged: log.is_damaged(),
+            cut: log.cut().cloned(),
         })
+    }
+
+    /// `None` unless this broker leads. May wait for the disk.
+    pub fn upload_stamp(&self) -> Option<UploadStamp> {
+        let state = self.state.lock();
+        let leader_epoch = state.role.leadership().ok()?.leader_epoch;
+        let log = state.log.as_ref()?;
+        Some(UploadStamp([
+            leader_epoch.into(),
+            log.log_start_offset(),
+            log.last_stable_offset(),
+            log.high_watermark(),
+            log.log_end_offset(),
+            log.segments().len() as i64,
+            log.deleted_before(),
+            log.uploads().map_or(0, |it| it.sequence),
+            Arc::as_ptr(log.config()).addr() as i64,
+            log.cut().map_or(0, |it| Arc::as_ptr(it).addr() as i64),
+        ]))
+    }
+
+    /// See [`Log::begin_cut`]. `None` unless this broker leads a log with uploads, and gets its lock in time.
+    pub fn begin_cut(&self, patience: Duration) -> Option<Arc<Cut>> {
+        let state = &mut *self.state.try_lock_for(patience)?;
+        let leader_epoch = state.role.leadership().ok()?.leader_epoch;
+        let log = state.log.as_mut()?;
+        let is_trusted = log.incomplete().is_none() && log.check_online().is_ok();
+        (is_trusted && log.config().is_uploaded()).then(|| log.begin_cut(leader_epoch))
     }
 
     /// Reads local records within `offsets`, in the lead that began with `led_since`. The last batch may be

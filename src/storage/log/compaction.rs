@@ -92,7 +92,7 @@ impl Log {
             // Compaction would make the errors of an incomplete state final.
             last_stable_offset: match self.incomplete() {
                 Some(_) => self.log_start_offset(),
-                None => self.last_stable_offset(),
+                None => self.settled_end(),
             },
             recovery_point: self.recovery_point(),
             truncations: self.shared.truncations(),

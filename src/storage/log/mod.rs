@@ -54,6 +54,7 @@ pub(super) use moving::MoveView;
 pub use producer_limit::ProducerLimit;
 pub use read::{FetchDataInfo, ReadPlan};
 pub use retention::is_too_large;
+pub use uploaded::Cut;
 
 /// Broker settings shared by all logs.
 #[derive(Debug)]

@@ -123,7 +123,10 @@ impl Log {
 
     /// Whether this log decides when its records have expired.
     pub fn applies_retention(&self) -> bool {
-        self.config.cleanup_delete && !self.is_follower && self.config.active_mirror().is_none()
+        self.config.cleanup_delete
+            && !self.is_follower
+            && self.config.active_mirror().is_none()
+            && !self.has_changed_since_cut()
     }
 
     /// `size` is that of the log from this segment on.

@@ -4,13 +4,15 @@
 //! - the log start offset is only the start of the local records. Clients see [`Log::partition_start`]
 //! - while consumers may read from the bucket, that start rises only through the metadata
 //! - compaction removes no tombstone or marker that the bucket lacks
+//! - until a [`Cut`] is uploaded, nothing that has happened after it removes a record before it
 
 use std::sync::Arc;
 
 use super::Log;
 use crate::names::RELEASED_PRODUCERS;
+use klamm_base::config::TopicConfig;
 use klamm_base::deliberate_bug::{Bug, has_bug};
-use klamm_base::ids::Offset;
+use klamm_base::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use klamm_base::metadata::uploads::{ManifestSummary, Uploads};
 use klamm_base::tasks::step_aside;
 
@@ -20,9 +22,62 @@ pub(super) struct Uploaded {
     deleted_before: Offset,
     /// How far an upload of the whole log has read.
     position: Option<Offset>,
+    cut: Option<Arc<Cut>>,
+}
+
+/// The log of a leader at the moment of a restore point (decision 0061).
+#[derive(Debug)]
+pub struct Cut {
+    pub leader_epoch: LeaderEpoch,
+    /// All transactions with records below this offset have their markers below `end`.
+    pub stable_end: Offset,
+    pub end: Offset,
+    /// The transactions without a marker.
+    pub open: Vec<(ProducerId, ProducerEpoch)>,
+    pub config: Arc<TopicConfig>,
 }
 
 impl Log {
+    /// Notes the present state, and keeps it until [`Self::end_cut`].
+    pub fn begin_cut(&mut self, leader_epoch: LeaderEpoch) -> Arc<Cut> {
+        let end = self.log_end_offset();
+        let unstable = self.producers.first_unstable_offset();
+        let open = self.producers.ongoing().filter_map(|txn| {
+            let producer = self.producers.entry(txn.producer_id)?;
+            Some((txn.producer_id, producer.epoch))
+        });
+        let cut = Arc::new(Cut {
+            leader_epoch,
+            stable_end: unstable.map_or(end, |it| it.clamp(self.log_start_offset(), end)),
+            end,
+            open: open.collect(),
+            config: self.config.clone(),
+        });
+        self.uploaded.cut = Some(cut.clone());
+        cut
+    }
+
+    pub fn cut(&self) -> Option<&Arc<Cut>> {
+        self.uploaded.cut.as_ref()
+    }
+
+    /// A later cut stays.
+    pub fn end_cut(&mut self, cut: &Arc<Cut>) {
+        self.uploaded.cut.take_if(|own| Arc::ptr_eq(own, cut));
+    }
+
+    /// The last stable offset for uploads and compaction, which must not pass a cut.
+    pub fn settled_end(&self) -> Offset {
+        let limit = self.cut().map_or(Offset::MAX, |cut| cut.stable_end);
+        self.last_stable_offset().min(limit)
+    }
+
+    /// Whether the configuration is newer than a cut, so that retention must wait for its upload.
+    pub(super) fn has_changed_since_cut(&self) -> bool {
+        self.cut()
+            .is_some_and(|cut| !Arc::ptr_eq(&cut.config, &self.config))
+    }
+
     /// Applies the metadata of the partition.
     pub fn set_uploads(&mut self, uploads: Option<&Arc<Uploads>>, deleted_before: Offset) {
         let is_first = self.uploaded.uploads.is_none();

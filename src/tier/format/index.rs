@@ -81,7 +81,7 @@ impl Index {
     }
 
     pub fn encode(&self) -> Bytes {
-        frame(MAGIC, |w| {
+        frame(MAGIC, 0, |w| {
             self.entry.write(w);
             w.list(&self.chunks, |w, chunk| {
                 w.i64(chunk.end);
@@ -100,7 +100,9 @@ impl Index {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let r = &mut unframe(MAGIC, bytes)?;
+        let (0, ref mut r) = unframe(MAGIC, bytes)? else {
+            return Err(FormatError::Newer);
+        };
         let mut index = Self {
             entry: Entry::read(r)?,
             chunks: r.list(9, read_chunk)?,

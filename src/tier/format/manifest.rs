@@ -2,8 +2,12 @@
 //!
 //! Invariants: each entry begins where the previous one ends, the first one contains `start`, and the last
 //! one ends at `end`. Without entries, `start` is `end`.
+//!
+//! An entry may stand for a [page](super::pages) of older entries. A manifest without such entries is *flat*.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -31,6 +35,34 @@ pub struct Manifest {
     pub entries: Vec<Entry>,
     /// The transactions whose markers come after `end`. A restore writes them, because a link needs them.
     pub unmarked: BTreeMap<ProducerId, Unmarked>,
+    /// No commit marker is at or above this offset.
+    pub commits_to: Offset,
+    /// `None` in version 0, which has no pages either.
+    pub origin: Option<Origin>,
+}
+
+/// Who has written a manifest, and when.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Origin {
+    pub cluster_id: Arc<str>,
+    pub written_ms: TimestampMs,
+}
+
+/// What an entry says about the page for which it stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Page {
+    /// Above that of all pages in it.
+    pub level: u8,
+    pub uploads: u32,
+    /// Set if it is a range of a large manifest of version 0, and no object of its own.
+    pub within: Option<Within>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Within {
+    pub position: u32,
+    pub len: u32,
+    pub checksum: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +84,8 @@ pub struct Entry {
     pub index_bytes: u32,
     pub max_timestamp: TimestampMs,
     pub uploaded_ms: TimestampMs,
+    /// Set if this is a page. `bytes` and the times are then the sum and the maxima of its entries.
+    pub page: Option<Page>,
 }
 
 impl Entry {
@@ -66,8 +100,18 @@ impl Entry {
 
     pub fn objects(&self) -> impl Iterator<Item = Object> + use<> {
         let name = self.name;
-        let kinds = (0..self.parts).map(Kind::Part).chain([Kind::Index]);
+        let last = self.page.map_or(Kind::Index, |_| Kind::Page);
+        let kinds = (0..self.parts).map(Kind::Part).chain([last]);
         kinds.map(move |kind| Object::new(name, kind))
+    }
+
+    /// 0 for an upload.
+    pub fn level(&self) -> u8 {
+        self.page.map_or(0, |page| page.level)
+    }
+
+    pub fn uploads(&self) -> u64 {
+        self.page.map_or(1, |page| page.uploads.into())
     }
 
     pub(super) fn write(&self, w: &mut WireWriter<'_>) {
@@ -91,10 +135,11 @@ impl Entry {
             index_bytes: read_u32(r)?,
             max_timestamp: r.i64()?,
             uploaded_ms: r.i64()?,
+            page: None,
         };
         let is_valid = (0..entry.end).contains(&entry.start)
             && entry.parts <= MAX_PARTS
-            && entry.bytes < 1 << 40;
+            && entry.bytes < 1 << 52;
         is_valid.then_some(entry).ok_or(DecodeError::OutOfRange)
     }
 }
@@ -110,6 +155,8 @@ impl Manifest {
             complete_ms: 0,
             entries: Vec::new(),
             unmarked: BTreeMap::new(),
+            commits_to: 0,
+            origin: None,
         }
     }
 
@@ -123,7 +170,17 @@ impl Manifest {
     }
 
     pub fn bytes(&self) -> u64 {
-        self.entries.iter().map(|entry| entry.bytes).sum()
+        let sizes = self.entries.iter().map(|entry| entry.bytes);
+        sizes.fold(0, u64::saturating_add)
+    }
+
+    pub fn is_flat(&self) -> bool {
+        self.entries.iter().all(|entry| entry.page.is_none())
+    }
+
+    /// Whether a transaction with records in it may have been committed at or above `offset`.
+    pub fn has_commit_from(&self, offset: Offset) -> bool {
+        self.commits_to > offset || self.unmarked.values().any(|txn| !txn.is_aborted)
     }
 
     pub fn push(&mut self, entry: Entry) {
@@ -149,6 +206,9 @@ impl Manifest {
         if offset >= self.end {
             return;
         }
+        assert!(self.is_flat(), "a page cannot end earlier");
+        // The transactions without markers are no longer known.
+        self.commits_to = self.end;
         let start = self.start;
         self.entries.retain(|entry| entry.start.max(start) < offset);
         if let Some(last) = self.entries.last_mut() {
@@ -172,14 +232,14 @@ impl Manifest {
             end: self.end,
             end_epoch: self.end_epoch,
             is_compacted: self.is_compacted,
-            entries: self.entries.len() as i64,
+            entries: self.entries.iter().map(Entry::uploads).sum::<u64>() as i64,
             bytes: self.bytes() as i64,
             complete_ms: self.complete_ms,
             oldest: oldest.unwrap_or_default(),
         }
     }
 
-    fn is_valid(&self) -> bool {
+    pub(super) fn is_valid(&self) -> bool {
         let mut pairs = self.entries.windows(2);
         let has_its_ends = match self.entries.first().zip(self.entries.last()) {
             Some((first, last)) => {
@@ -195,39 +255,91 @@ impl Manifest {
             self.is_valid(),
             "a manifest has no holes or overlaps: {self:?}"
         );
-        frame(MAGIC, |w| {
+        let has_pages = self.origin.is_some();
+        assert!(has_pages || self.is_flat(), "version 0 has no pages");
+        frame(MAGIC, has_pages.into(), |w| {
             w.i64(self.start);
             w.i64(self.end);
             w.i64(self.end_epoch.into());
             w.uvarint(self.end_checksum.into());
             w.bool(self.is_compacted);
             w.i64(self.complete_ms);
-            w.list(&self.entries, |w, entry| entry.write(w));
+            w.list(&self.entries, |w, entry| {
+                entry.write(w);
+                if has_pages {
+                    w.option(entry.page, |w, page| {
+                        w.bytes(&[page.level]);
+                        w.uvarint(page.uploads.into());
+                    });
+                }
+            });
             w.list(&Vec::from_iter(&self.unmarked), |w, (id, txn)| {
                 w.i64(**id);
                 w.i64(txn.producer_epoch.into());
                 w.bool(txn.is_aborted);
             });
+            if let Some(origin) = &self.origin {
+                w.i64(self.commits_to);
+                w.str(&origin.cluster_id);
+                w.i64(origin.written_ms);
+            }
         })
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let r = &mut unframe(MAGIC, bytes)?;
-        let manifest = Self {
+        Self::decode_with(bytes, |_| {})
+    }
+
+    /// Tells `note` the positions at which each entry begins and ends.
+    pub(super) fn decode_with(
+        bytes: &[u8],
+        mut note: impl FnMut(Range<usize>),
+    ) -> Result<Self, FormatError> {
+        let (version, ref mut r) = unframe(MAGIC, bytes)?;
+        let position = |r: &WireReader<'_>| bytes.len() - size_of::<u32>() - r.remaining();
+        let mut manifest = Self {
             start: r.i64()?,
             end: r.i64()?,
             end_epoch: r.i32()?,
             end_checksum: read_u32(r)?,
             is_compacted: r.bool()?,
             complete_ms: r.i64()?,
-            entries: r.list(17, Entry::read)?,
+            entries: r.list(17, |r| {
+                let first = position(r);
+                let mut entry = Entry::read(r)?;
+                if version >= 1 {
+                    entry.page = r.option(read_page)?;
+                }
+                note(first..position(r));
+                Ok(entry)
+            })?,
             unmarked: r.list(3, read_unmarked)?,
+            commits_to: 0,
+            origin: None,
         };
+        manifest.commits_to = manifest.end;
+        if version >= 1 {
+            manifest.commits_to = r.i64()?;
+            manifest.origin = Some(Origin {
+                cluster_id: r.text()?,
+                written_ms: r.i64()?,
+            });
+        }
         manifest
             .is_valid()
             .then_some(manifest)
             .ok_or(FormatError::Damaged)
     }
+}
+
+fn read_page(r: &mut WireReader<'_>) -> Result<Page, DecodeError> {
+    let page = Page {
+        level: r.u8()?,
+        uploads: read_u32(r)?,
+        within: None,
+    };
+    let is_valid = page.level > 0 && page.uploads > 0;
+    is_valid.then_some(page).ok_or(DecodeError::OutOfRange)
 }
 
 fn read_unmarked(r: &mut WireReader<'_>) -> Result<(ProducerId, Unmarked), DecodeError> {

@@ -5,6 +5,8 @@
 pub mod index;
 pub mod manifest;
 pub mod names;
+pub mod pages;
+pub mod point;
 pub mod snapshot;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -13,7 +15,8 @@ use bytes::Bytes;
 
 use klamm_base::metadata::{DecodeError, WireReader, WireWriter};
 
-const VERSION: u8 = 0;
+/// Version 1 of manifests and snapshots needs level 3 of `klamm.version`.
+const NEWEST_VERSION: u8 = 1;
 
 /// Why an object cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,19 +36,22 @@ impl From<DecodeError> for FormatError {
     }
 }
 
-fn frame(magic: &[u8; 4], fields: impl FnOnce(&mut WireWriter<'_>)) -> Bytes {
-    let mut out = [&magic[..], &[VERSION]].concat();
+fn frame(magic: &[u8; 4], version: u8, fields: impl FnOnce(&mut WireWriter<'_>)) -> Bytes {
+    let mut out = [&magic[..], &[version]].concat();
     fields(&mut WireWriter::new(&mut out));
     let checksum = crc32c::crc32c(&out);
     out.extend_from_slice(&checksum.to_be_bytes());
     out.into()
 }
 
-fn unframe<'a>(magic: &[u8; 4], bytes: &'a [u8]) -> Result<WireReader<'a>, FormatError> {
+/// Returns the version and the fields.
+fn unframe<'a>(magic: &[u8; 4], bytes: &'a [u8]) -> Result<(u8, WireReader<'a>), FormatError> {
     let (framed, checksum) = bytes.split_last_chunk().ok_or(FormatError::Damaged)?;
     let is_intact = crc32c::crc32c(framed) == u32::from_be_bytes(*checksum);
     match framed.strip_prefix(magic).filter(|_| is_intact) {
-        Some([VERSION, fields @ ..]) => Ok(WireReader::new(fields)),
+        Some([version @ 0..=NEWEST_VERSION, fields @ ..]) => {
+            Ok((*version, WireReader::new(fields)))
+        }
         Some([_, ..]) => Err(FormatError::Newer),
         _ => Err(FormatError::Damaged),
     }

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! owner/<cluster id>.<token>
-//! cluster/<number>-<time>.<token>.snapshot
-//! <topic id>/<partition>/<sequence>-<leader epoch>-<random>.{manifest,index,0.log,1.log,…}
+//! cluster/<number>-<time>.<token>.{snapshot,point,partial}
+//! <topic id>/<partition>/<sequence>-<leader epoch>-<random>.{manifest,page,index,0.log,1.log,…,tail}
 //! ```
 
 use std::fmt;
@@ -31,6 +31,10 @@ pub enum Kind {
     Manifest,
     Index,
     Part(u32),
+    /// Older entries of a manifest.
+    Page,
+    /// Records of a restore point from its first open transaction on.
+    Tail,
 }
 
 /// An object in the folder of a partition.
@@ -48,6 +52,31 @@ pub struct SnapshotName {
     pub time: TimestampMs,
     /// Of the owner that has written it.
     pub token: Uuid,
+    pub kind: SnapshotKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SnapshotKind {
+    /// Only the metadata.
+    Metadata,
+    Point,
+    /// A restore point that lacks the newest records of some partitions.
+    Partial,
+    /// An empty object. The snapshot with its number has topics that the cluster has forgotten.
+    Hold,
+}
+
+impl SnapshotKind {
+    const ALL: [Self; 4] = [Self::Metadata, Self::Point, Self::Partial, Self::Hold];
+
+    fn ending(self) -> &'static str {
+        match self {
+            Self::Metadata => "snapshot",
+            Self::Point => "point",
+            Self::Partial => "partial",
+            Self::Hold => "hold",
+        }
+    }
 }
 
 impl Folder {
@@ -82,6 +111,8 @@ impl Object {
         let kind = match kind {
             "manifest" => Kind::Manifest,
             "index" => Kind::Index,
+            "page" => Kind::Page,
+            "tail" => Kind::Tail,
             part => Kind::Part(part.strip_suffix(".log")?.parse().ok()?),
         };
         let object = Self {
@@ -99,6 +130,8 @@ impl fmt::Display for Object {
         match self.kind {
             Kind::Manifest => write!(f, "{upload}.manifest")?,
             Kind::Index => write!(f, "{upload}.index")?,
+            Kind::Page => write!(f, "{upload}.page")?,
+            Kind::Tail => write!(f, "{upload}.tail")?,
             Kind::Part(number) => write!(f, "{upload}.{number}.log")?,
         }
         f.write_str(if self.is_unfinished { UNFINISHED } else { "" })
@@ -107,22 +140,33 @@ impl fmt::Display for Object {
 
 impl SnapshotName {
     pub fn parse(name: &str) -> Option<Self> {
-        let (order, token) = name.strip_suffix(".snapshot")?.split_once('.')?;
+        let (stem, ending) = name.rsplit_once('.')?;
+        let (order, token) = stem.split_once('.')?;
         let (number, time) = order.split_once('-')?;
         let parsed = Self {
             number: number.parse().ok().filter(|it| *it < 1 << 48)?,
             time: time.parse().ok()?,
             token: uuid64::parse(token)?,
+            kind: SnapshotKind::ALL
+                .into_iter()
+                .find(|it| it.ending() == ending)?,
         };
-        parsed
-            .path()
-            .ends_with(&format!("/{name}"))
-            .then_some(parsed)
+        (parsed.to_string() == name).then_some(parsed)
     }
 
     pub fn path(self) -> String {
+        format!("{SNAPSHOTS}/{self}")
+    }
+
+    pub fn is_point(self) -> bool {
+        matches!(self.kind, SnapshotKind::Point | SnapshotKind::Partial)
+    }
+}
+
+impl fmt::Display for SnapshotName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (number, time, token) = (self.number, self.time, uuid64::to_string(self.token));
-        format!("{SNAPSHOTS}/{number:010}-{time}.{token}.snapshot")
+        write!(f, "{number:010}-{time}.{token}.{}", self.kind.ending())
     }
 }
 

@@ -1,4 +1,4 @@
-//! A copy of the cluster's metadata, for a restore.
+//! A copy of the cluster's metadata, for a restore. With a [`Point`], it is a restore point.
 //!
 //! Invariant: it has no password, delegation token or login of a link. SCRAM users have only their salted
 //! keys.
@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::point::Point;
 use super::{FormatError, frame, unframe};
 use klamm_base::config::key::Type;
 use klamm_base::config::listener_keys;
@@ -25,6 +26,7 @@ pub struct Snapshot {
     /// Of the node that has written it. A restored node must not be more open.
     pub protection: Protection,
     pub image: MetadataImage,
+    pub point: Option<Point>,
 }
 
 impl Snapshot {
@@ -33,7 +35,10 @@ impl Snapshot {
         SnapshotHeader::of(&self.image).encode(&mut header);
         let mut public = snapshot::records(&self.image).filter_map(without_secrets);
         snapshot::encode_some(&mut public, usize::MAX, &mut records);
-        frame(MAGIC, |w| {
+        frame(MAGIC, self.point.is_some().into(), |w| {
+            if let Some(point) = &self.point {
+                point.write(w);
+            }
             w.i64(self.complete_ms);
             w.str(&self.protection.to_text());
             w.sized(|w| w.bytes(&header));
@@ -42,7 +47,8 @@ impl Snapshot {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let r = &mut unframe(MAGIC, bytes)?;
+        let (version, ref mut r) = unframe(MAGIC, bytes)?;
+        let point = (version >= 1).then(|| Point::read(r)).transpose()?;
         let complete_ms = r.i64()?;
         let protection = Protection::parse(r.str()?).ok_or(FormatError::Damaged)?;
         let len = r.len(1)?;
@@ -57,6 +63,7 @@ impl Snapshot {
             complete_ms,
             protection,
             image: loader.finish(),
+            point,
         })
     }
 }

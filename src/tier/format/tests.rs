@@ -2,8 +2,10 @@
 
 use super::FormatError;
 use super::index::{Chunk, Index};
-use super::manifest::{Entry, Manifest};
-use super::names::{Kind, Object, SnapshotName};
+use super::manifest::{Entry, Manifest, Origin};
+use super::names::{Kind, Object, SnapshotKind, SnapshotName};
+use super::point::{Behind, Saved, TailPart};
+use crate::fetch::Tree;
 use klamm_base::metadata::uploads::UploadName;
 use klamm_storage::transaction_index::AbortedTxn;
 
@@ -30,7 +32,28 @@ pub fn manifest(offsets: &[i64]) -> Manifest {
             ..Entry::default()
         });
     }
+    manifest.commits_to = manifest.end;
     manifest
+}
+
+/// Of a manifest without pages.
+pub fn tree(flat: Manifest) -> Tree {
+    Tree {
+        root: flat.clone(),
+        flat,
+        pages: Vec::new(),
+    }
+}
+
+fn with_origin(manifest: Manifest) -> Manifest {
+    let origin = Origin {
+        cluster_id: "c".into(),
+        written_ms: 5,
+    };
+    Manifest {
+        origin: Some(origin),
+        ..manifest
+    }
 }
 
 fn index() -> Index {
@@ -82,16 +105,20 @@ fn every_damage_is_noticed_and_a_newer_version_is_no_damage() {
         assert_eq!(Manifest::decode(&intact[..at]), Err(FormatError::Damaged));
     }
     assert_eq!(Index::decode(&intact), Err(FormatError::Damaged));
-    let checksum = crc32c::crc32c(b"KLMF\x01").to_be_bytes();
+    let checksum = crc32c::crc32c(b"KLMF\x02").to_be_bytes();
     assert_eq!(
-        Manifest::decode(&[&b"KLMF\x01"[..], &checksum].concat()),
+        Manifest::decode(&[&b"KLMF\x02"[..], &checksum].concat()),
         Err(FormatError::Newer)
     );
 }
 
 #[test]
 fn wrong_fields_with_a_right_checksum_cause_no_panic() {
-    for intact in [manifest(&[0, 10, 20]).encode(), index().encode()] {
+    for intact in [
+        manifest(&[0, 10, 20]).encode(),
+        with_origin(manifest(&[0, 10, 20])).encode(),
+        index().encode(),
+    ] {
         let (fields, mut refused) = (&intact[..intact.len() - 4], 0);
         for (at, byte) in (5..fields.len()).flat_map(|at| [0, 1, 0x7f, 0xff].map(|byte| (at, byte)))
         {
@@ -125,11 +152,108 @@ fn only_klamms_own_spelling_is_a_name() {
         Some(SnapshotName {
             number: 3,
             time: 17,
-            token: uuid::Uuid::from_u128(1)
+            token: uuid::Uuid::from_u128(1),
+            kind: SnapshotKind::Metadata,
         })
     );
     assert_eq!(
         SnapshotName::parse("3-17.AAAAAAAAAAAAAAAAAAAAAQ.snapshot"),
         None
     );
+}
+
+#[test]
+fn the_encoding_of_restore_points_stays() {
+    let saved = Saved {
+        start: 1,
+        end: 9,
+        behind: Some(Behind {
+            complete_ms: 3,
+            commits_to: 9,
+        }),
+        tail: vec![TailPart {
+            name: name(1),
+            start: 4,
+            end: 9,
+            bytes: 70,
+            checksum: 7,
+        }],
+        open: vec![(6, 2)],
+    };
+    let manifest = with_origin(manifest(&[0, 10]));
+    assert_eq!(
+        [hex(&saved.encode()), hex(&manifest.encode())],
+        ["SAVED", "MANIFEST"]
+    );
+    assert_eq!(Saved::decode(&saved.encode()), Ok(saved));
+    assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest));
+}
+
+/// A partition with one upload after the other. Returns the bytes that the last 128 of them have written, and those
+/// that a read of an old record takes.
+fn manifest_bytes(uploads: i64) -> (usize, usize) {
+    let (mut root, mut pages) = (
+        with_origin(Manifest::empty_at(0)),
+        std::collections::HashMap::new(),
+    );
+    let (mut written, mut count) = (0, 0);
+    for offset in 0..uploads {
+        let entry = manifest(&[offset, offset + 1]).entries.remove(0);
+        root.push(Entry {
+            max_timestamp: 1 << 41,
+            uploaded_ms: 1 << 41,
+            ..entry
+        });
+        let sealed = root.seal(|| {
+            count += 1;
+            name(count)
+        });
+        if offset >= uploads - 128 {
+            written += root.encode().len()
+                + sealed
+                    .iter()
+                    .map(|(_, it)| it.encode().len())
+                    .sum::<usize>();
+        }
+        pages.extend(sealed);
+    }
+    assert_eq!(root.summary(name(0)).entries, uploads);
+    let (mut list, mut read) = (&root, root.encode().len());
+    while let Some(entry) = list
+        .entry_of(10)
+        .map(|at| &list.entries[at])
+        .filter(|it| it.page.is_some())
+    {
+        list = &pages[&entry.name];
+        assert!(list.is_page_of(entry));
+        read += list.encode().len();
+    }
+    (written, read)
+}
+
+#[test]
+fn a_year_of_uploads_costs_less_than_twice_a_week() {
+    let (week, year) = (manifest_bytes(7 * 24), manifest_bytes(365 * 24));
+    assert!(
+        year.0 <= 2 * week.0 && year.1 <= 2 * week.1,
+        "{week:?} {year:?}"
+    );
+}
+
+#[test]
+fn a_large_manifest_of_version_0_is_read_in_ranges() {
+    let whole = manifest(&Vec::from_iter(0..1000));
+    let bytes = whole.encode();
+    let mut outline = Manifest::decode_outline(&bytes, name(7)).unwrap();
+    assert!(outline.entries.len() < 20);
+    while let Some(at) = outline.entries.iter().position(|it| it.page.is_some()) {
+        let within = outline.entries[at].page.unwrap().within.unwrap();
+        let range = &bytes[within.position as usize..][..within.len as usize];
+        assert_eq!(
+            Manifest::decode_range(&range[1..], within),
+            Err(FormatError::Damaged)
+        );
+        outline.expand(at, Manifest::decode_range(range, within).unwrap());
+    }
+    assert_eq!(outline, whole);
 }

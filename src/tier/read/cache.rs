@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use crate::format::index::Index;
 use crate::format::manifest::Manifest;
 use crate::format::names::Folder;
+use klamm_base::ids::Offset;
 use klamm_base::metadata::uploads::UploadName;
 use klamm_base::time::Mono;
 use klamm_replica::waiters::Signal;
@@ -32,6 +33,7 @@ const MAX_DOWNLOADS: usize = 256;
 const OVERHEAD: usize = 256;
 /// The queue of manifests and indexes.
 const LISTS: usize = 2;
+const LISTS_OF_A_READ: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
@@ -43,6 +45,8 @@ pub struct Key {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Item {
     Manifest,
+    /// By its first offset, because a large manifest of version 0 has many.
+    Page(Offset),
     Index,
     /// Adjacent chunks, from this one on.
     Span(usize),
@@ -284,11 +288,11 @@ impl Cache {
             }
         }
         while self.used() + bytes > limit {
-            // A read needs a manifest, an index and a chunk at once, however large they are.
+            // A read needs a manifest, its pages, an index and a chunk at once, however large they are.
             if pool == Pool::Needed
                 && self.records() == 0
                 && self.downloads == 0
-                && self.slots.len() <= 2
+                && self.slots.len() <= LISTS_OF_A_READ
             {
                 return true;
             }
@@ -386,7 +390,7 @@ impl Cache {
 fn first_chunk(key: Key) -> Option<usize> {
     match key.item {
         Item::Span(first) => Some(first),
-        Item::Manifest | Item::Index => None,
+        Item::Manifest | Item::Page(_) | Item::Index => None,
     }
 }
 

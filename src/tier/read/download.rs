@@ -9,7 +9,7 @@ use super::cache::{Charge, Content, Item, Key, raise};
 use crate::Tier;
 use crate::fetch::FetchError;
 use crate::format::index::{Index, count_intact};
-use crate::format::manifest::Manifest;
+use crate::format::manifest::{Entry, Manifest};
 use crate::format::names::{Folder, Kind, Object};
 use crate::listing::Listing;
 use crate::troubles::{BadObject, Failing};
@@ -25,13 +25,18 @@ pub struct Download {
     pub offsets: Range<Offset>,
     /// For a span: its index, and the chunk after it.
     pub span: Option<(Arc<Index>, usize)>,
+    /// For a page: the entry that stands for it.
+    pub page: Option<Entry>,
 }
 
 impl Download {
     fn object(&self) -> Object {
         let kind = match (self.key.item, &self.span) {
             (Item::Span(first), Some((index, _))) => Kind::Part(index.chunks[first].part),
-            (Item::Manifest, _) => Kind::Manifest,
+            (Item::Page(_), _) if self.page.as_ref().and_then(|it| it.page?.within).is_none() => {
+                Kind::Page
+            }
+            (Item::Manifest | Item::Page(_), _) => Kind::Manifest,
             _ => Kind::Index,
         };
         Object::new(self.key.upload, kind)
@@ -49,7 +54,9 @@ impl Tier {
             let (content, chunks_end) = match loaded {
                 Ok((content, chunks_end)) => {
                     tier.note_success(&download, chunks_end);
-                    if let Content::Manifest(manifest) = &content {
+                    if let (Content::Manifest(manifest), Item::Manifest) =
+                        (&content, download.key.item)
+                    {
                         tier.note_later_start(&download, manifest.start);
                     }
                     (Some(content), chunks_end)
@@ -86,6 +93,12 @@ impl Tier {
                 item,
             },
         ) = (self.objects()?, download.key);
+        if let Some(entry) = &download.page {
+            return Ok((
+                Content::Manifest(objects.page(folder, entry).await?.into()),
+                0,
+            ));
+        }
         let (first, index, end) = match (item, download.span.clone()) {
             (Item::Span(first), Some((index, end))) => (first, index, end),
             (Item::Manifest, _) => {
@@ -103,10 +116,7 @@ impl Tier {
         };
         let positions =
             index.chunks[first].positions().start..index.chunks[end - 1].positions().end;
-        let rate = || self.broker.config().bucket.fetch_rate;
-        self.reads
-            .pace
-            .admit((positions.end - positions.start) as usize, rate)
+        self.pace_download((positions.end - positions.start) as usize)
             .await;
         let mut bytes = objects
             .get(folder.path(download.object()), Some(positions.clone()))
@@ -121,27 +131,41 @@ impl Tier {
         blocking(verifying).await
     }
 
-    /// The owner deletes a manifest when it has written the next one. A cluster that was restored beside it
-    /// then reads that one.
+    /// Waits for `remote.log.manager.fetch.max.bytes.per.second`.
+    pub(crate) async fn pace_download(&self, bytes: usize) {
+        let rate = || self.broker.config().bucket.fetch_rate;
+        self.reads.pace.admit(bytes, rate).await;
+    }
+
+    /// The owner deletes a manifest when no restore point needs it. A cluster that was restored beside it then reads
+    /// the newest one of that owner.
     async fn load_manifest(
         &self,
         folder: Folder,
         name: UploadName,
     ) -> Result<Manifest, FetchError> {
-        let objects = self.objects()?;
-        let loaded = objects.manifest(folder, name).await;
-        if loaded != Err(FetchError::Missing) || self.broker.metadata.image().own_claim().is_some()
-        {
+        let loaded = self.load_outline(folder, name).await;
+        let image = Arc::clone(&self.broker.metadata.image());
+        if loaded != Err(FetchError::Missing) || image.own_claim().is_some() {
             return loaded;
         }
-        let listing = Listing::of(&objects.list(folder.to_string()).await?);
-        let newest = listing
-            .names(Kind::Manifest)
-            .next()
-            .filter(|it| it.sequence > name.sequence);
-        objects
-            .manifest(folder, newest.ok_or(FetchError::Missing)?)
-            .await
+        let listing = Listing::of(&self.objects()?.list(folder.to_string()).await?);
+        let newest = listing.names(Kind::Manifest).next();
+        let newest = newest.filter(|it| it.sequence > name.sequence);
+        let newest = self
+            .load_outline(folder, newest.ok_or(FetchError::Missing)?)
+            .await?;
+        let original = image.bucket().claim().map(|it| &it.cluster_id);
+        let is_foreign =
+            (newest.origin.as_ref()).is_some_and(|it| Some(&it.cluster_id) != original);
+        (!is_foreign).then_some(newest).ok_or(FetchError::Missing)
+    }
+
+    async fn load_outline(&self, folder: Folder, name: UploadName) -> Result<Manifest, FetchError> {
+        let _turn = self.reads.manifest_turns.acquire().await;
+        let path = folder.path(Object::new(name, Kind::Manifest));
+        let bytes = self.objects()?.get(path, None).await?;
+        Ok(blocking(move || Manifest::decode_outline(&bytes, name)).await?)
     }
 
     fn note_success(&self, download: &Download, chunks_end: usize) {

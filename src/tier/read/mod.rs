@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Semaphore;
 
 use self::cache::{Cache, Content, Item, Key, Lookup, Pool, Wish};
 use self::download::Download;
@@ -22,6 +23,7 @@ use crate::Tier;
 use crate::format::index::Index;
 use crate::format::manifest::{Entry, Manifest};
 use crate::format::names::Folder;
+use crate::format::pages::{LARGE, PAGE_ENTRIES};
 use crate::pace::Pace;
 use klamm_base::ErrorCode;
 use klamm_base::ids::Offset;
@@ -33,11 +35,23 @@ use klamm_replica::waiters::Signal;
 
 const SPAN_BYTES: u64 = 8 << 20;
 const MAX_DEPTH: usize = 4;
+/// A manifest of version 0 may be much larger than what the cache keeps of it.
+const PARALLEL_MANIFESTS: usize = 32;
 
-#[derive(Default)]
 pub struct Reads {
     cache: Mutex<Cache>,
     pace: Pace,
+    manifest_turns: Semaphore,
+}
+
+impl Default for Reads {
+    fn default() -> Self {
+        Self {
+            cache: Mutex::default(),
+            pace: Pace::default(),
+            manifest_turns: Semaphore::new(PARALLEL_MANIFESTS),
+        }
+    }
 }
 
 /// `None` while the item is being loaded.
@@ -67,13 +81,9 @@ impl Tier {
     ) -> Result<Downloaded, ErrorCode> {
         let offset = wanted.range.offsets.start;
         let mut reader = self.reader(&wanted.range, signal);
-        let Some(manifest) = reader.manifest()? else {
+        let Some((manifest, at)) = reader.entry_of(offset)? else {
             return Ok(Downloaded::NotYet);
         };
-        // Otherwise, the metadata has gone back, and the leader has yet to find the later uploads.
-        let at = manifest
-            .entry_of(offset)
-            .ok_or(ErrorCode::KafkaStorageError)?;
         let end = manifest.entries[at].end.min(wanted.range.offsets.end);
         let Some(index) = reader.index(&manifest.entries[at])? else {
             return Ok(Downloaded::NotYet);
@@ -84,7 +94,7 @@ impl Tier {
         }
         let before = at.checked_sub(1).map(|at| &manifest.entries[at]);
         let polled = reader.span(&index, chunk, before);
-        reader.read_ahead(&manifest, at, &index, chunk);
+        reader.read_ahead(manifest.entries[at].end, &index, chunk);
         let Some(span) = polled? else {
             return Ok(Downloaded::NotYet);
         };
@@ -177,28 +187,66 @@ impl Reader<'_> {
 
     fn manifest(&mut self) -> Polled<Arc<Manifest>> {
         let summary = &self.range.manifest;
-        let bytes = summary.entries as usize * size_of::<Entry>();
-        let content = self.whole(
-            self.key(summary.name, Item::Manifest),
-            bytes,
-            summary.start..summary.end,
-        )?;
+        let uploads = summary.entries as usize;
+        let entries = uploads.min(LARGE).max(uploads / PAGE_ENTRIES);
+        let key = self.key(summary.name, Item::Manifest);
+        self.list(key, entries, summary.start..summary.end, None)
+    }
+
+    fn page(&mut self, entry: &Entry) -> Polled<Arc<Manifest>> {
+        let key = self.key(entry.name, Item::Page(entry.start));
+        self.list(key, PAGE_ENTRIES, entry.start..entry.end, Some(entry))
+    }
+
+    fn list(
+        &mut self,
+        key: Key,
+        entries: usize,
+        offsets: Range<Offset>,
+        page: Option<&Entry>,
+    ) -> Polled<Arc<Manifest>> {
+        let content = self.whole(key, entries * size_of::<Entry>(), offsets, page)?;
         Ok(content.and_then(|content| match content {
             Content::Manifest(manifest) => Some(manifest),
             _ => None,
         }))
     }
 
+    /// The manifest or page with the upload that contains `offset`, and its index there.
+    fn entry_of(&mut self, offset: Offset) -> Polled<(Arc<Manifest>, usize)> {
+        let mut polled = self.manifest()?;
+        while let Some(list) = polled {
+            // Otherwise, the metadata has gone back, and the leader has yet to find the later uploads.
+            let at = list.entry_of(offset).ok_or(ErrorCode::KafkaStorageError)?;
+            if list.entries[at].page.is_none() {
+                return Ok(Some((list, at)));
+            }
+            polled = self.page(&list.entries[at])?;
+        }
+        Ok(None)
+    }
+
     fn index(&mut self, entry: &Entry) -> Polled<Arc<Index>> {
         let key = self.key(entry.name, Item::Index);
-        let content = self.whole(key, entry.index_bytes as usize, entry.start..entry.end)?;
+        let content = self.whole(
+            key,
+            entry.index_bytes as usize,
+            entry.start..entry.end,
+            None,
+        )?;
         Ok(content.and_then(|content| match content {
             Content::Index(index) => Some(index),
             _ => None,
         }))
     }
 
-    fn whole(&mut self, key: Key, bytes: usize, offsets: Range<Offset>) -> Polled<Content> {
+    fn whole(
+        &mut self,
+        key: Key,
+        bytes: usize,
+        offsets: Range<Offset>,
+        page: Option<&Entry>,
+    ) -> Polled<Content> {
         match self.cache.get(key, self.signal, self.now) {
             Lookup::Ready(content) => return Ok(Some(content)),
             Lookup::Failed => return Err(ErrorCode::KafkaStorageError),
@@ -211,7 +259,7 @@ impl Reader<'_> {
                     chunks_end: 0,
                     depth: 0,
                 };
-                self.start(&wish, offsets, None);
+                self.start(&wish, offsets, None, page.cloned());
             }
         }
         Ok(None)
@@ -285,6 +333,7 @@ impl Reader<'_> {
             &wish,
             index.offsets(first..first + 1),
             Some((index.clone(), end)),
+            None,
         )
         .then_some(end)
     }
@@ -294,6 +343,7 @@ impl Reader<'_> {
         wish: &Wish,
         offsets: Range<Offset>,
         span: Option<(Arc<Index>, usize)>,
+        page: Option<Entry>,
     ) -> bool {
         let Some(charge) = self
             .cache
@@ -306,28 +356,32 @@ impl Reader<'_> {
             partition: self.range.partition.clone(),
             offsets,
             span,
+            page,
         };
         self.tier.start_download(download, charge);
         true
     }
 
-    /// Makes sure that the spans after the one with `chunk` are loading, as far as there is room.
-    fn read_ahead(&mut self, manifest: &Manifest, at: usize, index: &Arc<Index>, chunk: usize) {
+    /// Makes sure that the spans after the one with `chunk` are loading, as far as there is room. `entry_end` is
+    /// where its entry ends.
+    fn read_ahead(&mut self, mut entry_end: Offset, index: &Arc<Index>, chunk: usize) {
         let Some((chunks, depth)) = self.span_with(index.entry.name, chunk) else {
             return;
         };
         self.signal = None;
-        let (mut entries, end) = (manifest.entries[at + 1..].iter(), self.range.offsets.end);
+        let end = self.range.offsets.end;
         let (mut index, mut next) = (Some(index.clone()), chunks.end);
         for _ in 0..depth {
             if index
                 .as_ref()
                 .is_none_or(|index| next == index.chunks.len())
             {
-                let Some(entry) = entries.next().filter(|entry| entry.start < end) else {
+                let found = (entry_end < end).then(|| self.entry_of(entry_end));
+                let Some(Ok(Some((list, at)))) = found else {
                     return;
                 };
-                (index, next) = (self.index(entry).ok().flatten(), 0);
+                entry_end = list.entries[at].end;
+                (index, next) = (self.index(&list.entries[at]).ok().flatten(), 0);
             }
             let Some(index) = index.as_ref().filter(|index| next < index.chunks.len()) else {
                 continue;

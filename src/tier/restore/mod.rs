@@ -1,28 +1,47 @@
 //! Makes the data directory of a single node from a bucket, as a new cluster.
 //!
-//! Compacted topics are downloaded. Other logs begin empty after their uploads, and consumers read those from
-//! the bucket.
+//! It takes a restore point, and the later uploads that [tear no transaction](choice). Compacted topics are
+//! downloaded, and so are records whose transactions it must abort. Other logs begin empty after their uploads.
 //!
 //! Invariants: it only reads the bucket, and the node does not start before the directory is complete.
 
+mod choice;
+mod contents;
 mod logs;
+mod markers;
 mod offsets;
+mod partition;
+mod pieces;
 mod plan;
+mod resume;
+#[cfg(test)]
+mod tests;
+mod verify;
 
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 
 use self::logs::Logs;
-pub use self::plan::{Plan, PlannedPartition, Wish};
+use self::offsets::{Ends, GroupOffsets};
+pub use self::partition::PlannedPartition;
+pub use self::pieces::Piece;
+pub use self::plan::{Plan, Wish};
+use self::resume::Attempt;
+pub use self::verify::{Rate, Verified};
 use crate::store::{Objects, StoreError};
 use klamm_base::config::protection;
+use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
 use klamm_base::disk::Disk;
 use klamm_base::ids::{BrokerId, TimestampMs};
+use klamm_base::metadata::MetadataImage;
 use klamm_base::tasks::blocking;
 use klamm_controller::quorum::recovery::{RecoveryError, founding};
+use klamm_coordinator::group::record::offset::{OffsetCommitKey, OffsetCommitValue};
+use klamm_protocol::backup::ListBackupsResponse;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
@@ -31,6 +50,12 @@ pub enum RestoreError {
     /// Nothing was written.
     #[error("{problem}")]
     Refused { problem: String, advice: String },
+    #[error("{partition} needs {object}, but {why}")]
+    Missing {
+        partition: String,
+        object: String,
+        why: String,
+    },
     #[error("{0}")]
     Failed(String),
 }
@@ -50,7 +75,9 @@ pub enum Progress {
     /// Planning has begun, for this many partitions.
     Planning(usize),
     Planned,
-    /// Bytes of compacted topics.
+    /// A verification has begun, for this many bytes.
+    Verifying(u64),
+    /// Bytes of records.
     Downloaded(u64),
     /// The log of a partition is complete.
     Written,
@@ -72,13 +99,43 @@ pub struct Restored {
     pub cluster_id: String,
     /// Committed offsets of groups that were above the end of their partitions.
     pub lowered_offsets: usize,
-    /// Parts of compacted topics that were left out, with [`Wish::accepts_missing`].
+    /// Objects that were left out of downloads, with [`Wish::accepts_missing`].
     pub skipped: Vec<String>,
 }
 
-/// Fails unless the directory is empty or does not exist.
-pub fn check_target(disk: &dyn Disk, dir: &Path) -> Result<(), RestoreError> {
-    Ok(founding::check_empty(disk, dir)?)
+/// Fails unless the directory is empty, does not exist, or has an interrupted restore. For that, it returns the
+/// time that continues it.
+pub fn check_target(disk: &dyn Disk, dir: &Path) -> Result<Option<TimestampMs>, RestoreError> {
+    founding::check_unused(disk, dir)?;
+    Ok(earlier_attempt(disk, dir).map(|it| it.at))
+}
+
+fn earlier_attempt(disk: &dyn Disk, dir: &Path) -> Option<Attempt> {
+    let text = disk.read(&founding::metadata_dir(dir).join(founding::PROGRESS));
+    Attempt::parse(str::from_utf8(&text.ok()?).ok()?)
+}
+
+/// Opens the logs, with what an earlier attempt has written of the same plan.
+fn begin(target: Target, plan: &Plan) -> Result<Logs, RestoreError> {
+    let (disk, dir) = (target.disk.clone(), target.dir.clone());
+    let (earlier, attempt) = (
+        earlier_attempt(&*disk, &dir).unwrap_or_default(),
+        Attempt::of(plan),
+    );
+    founding::begin(&*disk, &dir)?;
+    let logs = Logs::open(target, |name| {
+        let planned = attempt.fingerprints.get(name);
+        planned.is_some() && planned == earlier.fingerprints.get(name)
+    })?;
+    write_file(&*disk, &dir, founding::PROGRESS, &attempt.to_text())?;
+    Ok(logs)
+}
+
+fn write_file(disk: &dyn Disk, dir: &Path, name: &str, text: &str) -> Result<(), RestoreError> {
+    let path = founding::metadata_dir(dir).join(name);
+    let written = disk.replace(&path, text.as_bytes());
+    written
+        .map_err(|error| RestoreError::Failed(format!("cannot write {}: {error}", path.display())))
 }
 
 /// Not an `async fn`: its body would be compiled in the commands, which are not optimized.
@@ -97,24 +154,15 @@ pub fn write(
     on_progress: OnProgress,
 ) -> BoxFuture<'static, Result<Restored, RestoreError>> {
     Box::pin(async move {
-        let own = target.clone();
-        let begun = blocking(move || {
-            founding::begin(&*own.disk, &own.dir)?;
-            Logs::open(own)
-        });
-        let logs = Arc::new(begun.await?);
+        let (own, planned) = (target.clone(), plan.clone());
+        let logs = Arc::new(blocking(move || begin(own, &planned)).await?);
         let (lowered_offsets, skipped) = logs.write_all(&objects, &plan, &on_progress).await?;
         let finishing = move || {
             let directory = logs.close(plan.snapshot.image.next_broker_epoch())?;
             drop(logs);
             if plan.snapshot.protection.is_secured() {
-                let path = founding::metadata_dir(&target.dir).join(protection::FILE_NAME);
-                let written = target
-                    .disk
-                    .replace(&path, plan.snapshot.protection.to_text().as_bytes());
-                written.map_err(|error| {
-                    RestoreError::Failed(format!("cannot write {}: {error}", path.display()))
-                })?;
+                let text = plan.snapshot.protection.to_text();
+                write_file(&*target.disk, &target.dir, protection::FILE_NAME, &text)?;
             }
             let epochs = plan
                 .partitions
@@ -126,8 +174,16 @@ pub fn write(
                 directory,
                 leader_epoch: &|topic, partition| epochs[&(topic, partition)],
             };
-            let cluster_id =
-                founding::finish(target.disk, &target.dir, &node, &plan.image(target.now))?;
+            let cluster_id = founding::finish(
+                target.disk.clone(),
+                &target.dir,
+                &node,
+                &plan.image(target.now),
+            )?;
+            // Without the marker of the recovery, it has no effect.
+            let _ = target
+                .disk
+                .remove_file(&founding::metadata_dir(&target.dir).join(founding::PROGRESS));
             Ok(Restored {
                 cluster_id,
                 lowered_offsets,
@@ -136,4 +192,57 @@ pub fn write(
         };
         blocking(finishing).await
     })
+}
+
+/// The restore points and the deleted topics. `present` is the metadata of the running cluster, if there is one.
+pub fn list(
+    objects: Objects,
+    present: Option<Arc<MetadataImage>>,
+) -> BoxFuture<'static, Result<ListBackupsResponse, RestoreError>> {
+    Box::pin(async move { contents::list(&objects, present).await })
+}
+
+pub fn verify(
+    objects: Objects,
+    wish: Wish,
+    rate: Rate,
+    on_progress: OnProgress,
+) -> BoxFuture<'static, Result<Verified, RestoreError>> {
+    Box::pin(async move {
+        let plan = Plan::read(&objects, wish, &on_progress).await?;
+        verify::verify(&objects, &plan, &rate, &on_progress).await
+    })
+}
+
+impl Plan {
+    /// The committed offsets of all groups in a topic. None is above the end of its partition.
+    pub async fn group_offsets(
+        &self,
+        objects: &Objects,
+        topic: &str,
+    ) -> Result<Vec<(OffsetCommitKey, OffsetCommitValue)>, RestoreError> {
+        let (ends, mut all) = (Ends::of(&self.partitions), Vec::new());
+        for planned in self
+            .partitions
+            .iter()
+            .filter(|it| *it.name.topic == *CONSUMER_OFFSETS)
+        {
+            let (mut pieces, mut offsets) = (planned.batches(objects, 0), GroupOffsets::default());
+            while let Some(piece) = pieces.next().await.transpose()? {
+                offsets = blocking(move || {
+                    offsets.add(&piece.records);
+                    offsets
+                })
+                .await;
+            }
+            let own = offsets
+                .finish()
+                .filter(|(key, _)| key.topic.as_str() == topic);
+            all.extend(own.map(|(key, value)| {
+                let value = ends.lowered(&key, &value).unwrap_or(value);
+                (key, value)
+            }));
+        }
+        Ok(all)
+    }
 }

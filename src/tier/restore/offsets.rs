@@ -1,57 +1,90 @@
-//! Lowers the committed offsets that are above the end of their restored partitions. A group would otherwise
-//! skip new records, or be reset. Pure.
+//! The progress of groups in restored records. Where it is above the end of a restored partition, it is lowered:
+//! the group would otherwise skip new records, or be reset. Pure.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::plan::Plan;
-use klamm_base::ids::{NO_LEADER_EPOCH, Offset, TimestampMs};
+use super::partition::PlannedPartition;
+use crate::format::names::Folder;
+use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE};
+use klamm_base::ids::{NO_LEADER_EPOCH, Offset, ProducerId, TimestampMs};
 use klamm_coordinator::group::record::Record;
 use klamm_coordinator::group::record::offset::{OffsetCommitKey, OffsetCommitValue};
-use klamm_protocol::record::batches::Batch;
+use klamm_coordinator::shard::{Position, Shard};
+use klamm_coordinator::share_state::shard::ShareShard;
+use klamm_protocol::record::batches::{Batch, batches};
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::control::TransactionResult;
 use klamm_protocol::record::records::records;
-use klamm_storage::transaction_index::AbortedTxn;
+use klamm_storage::transaction_marker::marker_of;
 
-/// The end offsets by topic, in the order of the partitions.
-pub type Ends = HashMap<Arc<str>, Vec<Offset>>;
-
-pub fn ends_of(plan: &Plan) -> Ends {
-    let mut ends = Ends::new();
-    for partition in &plan.partitions {
-        ends.entry(partition.name.topic.clone())
-            .or_default()
-            .push(partition.end);
-    }
-    ends
+/// The end offsets of the restored partitions.
+#[derive(Default)]
+pub struct Ends {
+    by_name: HashMap<(Arc<str>, i32), Offset>,
+    by_id: HashMap<Folder, Offset>,
 }
 
-/// For one partition of `__consumer_offsets`.
-pub struct Lowering {
-    ends: Arc<Ends>,
-    /// With the lowered offsets.
-    too_high: BTreeMap<OffsetCommitKey, OffsetCommitValue>,
-}
-
-impl Lowering {
-    pub fn new(ends: Arc<Ends>) -> Self {
+impl Ends {
+    pub fn of(partitions: &[PlannedPartition]) -> Self {
+        let all = || partitions.iter();
         Self {
-            ends,
-            too_high: BTreeMap::new(),
+            by_name: all()
+                .map(|it| ((it.name.topic.clone(), it.name.partition), it.end))
+                .collect(),
+            by_id: all().map(|it| (it.folder, it.end)).collect(),
         }
     }
 
-    /// The next batch of the log. `aborted` are those of its upload.
-    pub fn add(&mut self, batch: &Batch<'_>, aborted: &[AbortedTxn]) {
+    /// `None` unless the offset is too high. A topic that is not restored may be created again, and then begins at 0.
+    pub fn lowered(
+        &self,
+        key: &OffsetCommitKey,
+        value: &OffsetCommitValue,
+    ) -> Option<OffsetCommitValue> {
+        let end = self
+            .by_name
+            .get(&(key.topic.as_str().into(), key.partition));
+        let end = end.copied().unwrap_or(0);
+        (value.offset > end).then(|| OffsetCommitValue {
+            offset: end,
+            leader_epoch: NO_LEADER_EPOCH,
+            ..value.clone()
+        })
+    }
+}
+
+/// A commit or a tombstone, with the offset of its record.
+type Commit = (Offset, Option<OffsetCommitValue>);
+
+/// Of one partition of `__consumer_offsets`.
+#[derive(Default)]
+pub struct GroupOffsets {
+    committed: BTreeMap<OffsetCommitKey, Commit>,
+    pending: HashMap<ProducerId, Vec<(OffsetCommitKey, Commit)>>,
+}
+
+impl GroupOffsets {
+    /// The next batches of the log.
+    pub fn add(&mut self, bytes: &[u8]) {
+        batches(bytes)
+            .map_while(Result::ok)
+            .for_each(|batch| self.add_batch(&batch));
+    }
+
+    fn add_batch(&mut self, batch: &Batch<'_>) {
         let header = &batch.header;
-        let contains = |txn: &AbortedTxn| {
-            txn.producer_id == header.producer_id
-                && (txn.first_offset..txn.last_offset).contains(&header.base_offset)
-        };
-        if header.is_control() || (header.is_transactional() && aborted.iter().any(contains)) {
+        if header.is_control() {
+            let pending = self.pending.remove(&header.producer_id).unwrap_or_default();
+            let marker = marker_of(header, batch.body()).unwrap_or_default();
+            if marker.is_some_and(|it| it.marker.result == TransactionResult::Commit) {
+                pending
+                    .into_iter()
+                    .for_each(|(key, commit)| self.commit(key, commit));
+            }
             return;
         }
         for record in records(header, batch.body()).map_while(Result::ok) {
@@ -60,34 +93,95 @@ impl Lowering {
             else {
                 continue;
             };
-            // A topic that is not restored may be created again, and then begins at 0.
-            let ends = self.ends.get(key.topic.as_str());
-            let end = ends
-                .and_then(|ends| ends.get(key.partition as usize))
-                .copied()
-                .unwrap_or(0);
-            match value.filter(|value| value.offset > end) {
-                Some(value) => self.too_high.insert(
-                    key,
-                    OffsetCommitValue {
-                        offset: end,
-                        leader_epoch: NO_LEADER_EPOCH,
-                        ..value
-                    },
-                ),
-                None => self.too_high.remove(&key),
-            };
+            if header.is_transactional() {
+                self.pending
+                    .entry(header.producer_id)
+                    .or_default()
+                    .push((key, (record.offset, value)));
+            } else {
+                self.commit(key, (record.offset, value));
+            }
         }
     }
 
-    /// One batch for each offset.
-    pub fn finish(self, now: TimestampMs) -> Vec<Bytes> {
-        let batches = self.too_high.into_iter().map(|(key, value)| {
-            let (key, value) = Record::OffsetCommit {
-                key,
-                value: Some(value),
+    /// The later record wins, even if the transaction of the earlier one commits after it.
+    fn commit(&mut self, key: OffsetCommitKey, commit: Commit) {
+        if self
+            .committed
+            .get(&key)
+            .is_none_or(|known| known.0 < commit.0)
+        {
+            self.committed.insert(key, commit);
+        }
+    }
+
+    pub fn finish(self) -> impl Iterator<Item = (OffsetCommitKey, OffsetCommitValue)> {
+        self.committed
+            .into_iter()
+            .filter_map(|(key, (_, value))| Some((key, value?)))
+    }
+}
+
+/// For one partition of a coordinator's topic.
+pub enum Lowering {
+    Offsets(GroupOffsets),
+    Shares(ShareShard),
+}
+
+impl Lowering {
+    pub fn of(topic: &str) -> Option<Self> {
+        match topic {
+            CONSUMER_OFFSETS => Some(Self::Offsets(GroupOffsets::default())),
+            SHARE_GROUP_STATE => Some(Self::Shares(ShareShard::default())),
+            _ => None,
+        }
+    }
+
+    /// The next batches of the log.
+    pub fn add(&mut self, bytes: &[u8]) {
+        let shard = match self {
+            Self::Offsets(offsets) => return offsets.add(bytes),
+            Self::Shares(shard) => shard,
+        };
+        for batch in batches(bytes).map_while(Result::ok) {
+            for record in records(&batch.header, batch.body()).map_while(Result::ok) {
+                if let Ok(decoded) =
+                    ShareShard::decode(record.key.unwrap_or_default(), record.value)
+                {
+                    shard.replay(
+                        Position {
+                            offset: record.offset,
+                            transaction: None,
+                        },
+                        decoded,
+                    );
+                }
             }
-            .encode();
+        }
+    }
+
+    /// One batch for each change.
+    pub fn finish(self, ends: &Ends, now: TimestampMs) -> Vec<Bytes> {
+        let encoded: Vec<(Bytes, Option<Bytes>)> = match self {
+            Self::Offsets(offsets) => {
+                let lowered = offsets.finish().filter_map(|(key, value)| {
+                    let value = Some(ends.lowered(&key, &value)?);
+                    Some(Record::OffsetCommit { key, value }.encode())
+                });
+                lowered.collect()
+            }
+            Self::Shares(shard) => {
+                let lowered = shard.lowered(|key| {
+                    let folder = Folder {
+                        topic_id: key.topic_id,
+                        partition: key.partition,
+                    };
+                    ends.by_id.get(&folder).copied()
+                });
+                lowered.iter().map(ShareShard::encode).collect()
+            }
+        };
+        let batches = encoded.into_iter().map(|(key, value)| {
             let mut builder = BatchBuilder::new(Codec::None);
             builder.push_plain(now, Some(&key), value.as_deref());
             builder.build()

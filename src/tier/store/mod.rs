@@ -157,6 +157,17 @@ impl Objects {
             .await
     }
 
+    /// At most about `limit` objects below a folder.
+    pub(crate) async fn list_some(
+        &self,
+        folder: String,
+        limit: usize,
+    ) -> Result<Vec<Listed>, StoreError> {
+        let mut listed = self.list(folder).await?;
+        listed.truncate(limit);
+        Ok(listed)
+    }
+
     /// For a folder with few objects, whose listing shows whether the store works.
     pub(crate) async fn list_few(&self, folder: &str) -> Result<Vec<Listed>, StoreError> {
         let answer = self.store.list(folder.to_owned());

@@ -71,6 +71,11 @@ impl Cutter {
         }
     }
 
+    /// The next offset to read.
+    pub fn position(&self) -> Offset {
+        self.entry.end
+    }
+
     pub fn is_complete(&self) -> bool {
         self.entry.end >= self.bound
             || self.entry.bytes >= UPLOAD_BYTES

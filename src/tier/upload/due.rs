@@ -8,8 +8,8 @@ use klamm_storage::is_too_large;
 
 /// The most records in one entry.
 pub const UPLOAD_BYTES: u64 = 1 << 30;
-/// A closed segment waits until this many bytes for each entry have come together. Every upload writes the
-/// whole manifest, so tiny segments would take quadratic work.
+/// A closed segment waits until this many bytes for each entry have come together, so that tiny segments do not
+/// become millions of objects.
 const BYTES_PER_ENTRY: u64 = 800;
 /// What the requests for an entry cost in a restore, as bytes.
 const ENTRY_WEIGHT: u64 = 256 << 10;
@@ -31,8 +31,10 @@ pub struct Due {
     pub appends: bool,
     /// Upload the whole log, in place of all entries.
     pub replaces: bool,
-    /// The manifest or the released offset changes without an upload.
+    /// The manifest changes without an upload.
     pub revises: bool,
+    /// The released offset changes.
+    pub releases: bool,
     /// Nothing may be decided without a listing.
     pub lists: bool,
 }
@@ -94,7 +96,9 @@ pub fn due(state: &UploadState, at: Circumstances) -> Due {
     let from = manifest.map_or(0, |it| it.end).max(state.local_start);
     let entries = manifest.map_or(0, |it| it.entries as u64);
     let is_closed = (from + 1..=state.stable_end).contains(&state.closed_to);
+    let is_cut = (state.cut.as_ref()).is_some_and(|cut| state.high_watermark >= cut.end);
     let is_worth = at.is_overdue
+        || is_cut
         || (is_closed && state.waiting_bytes >= entries * BYTES_PER_ENTRY)
         || state.waiting_bytes >= UPLOAD_BYTES
         || (at.wants_room && config.is_tiered() && state.waiting_bytes >= ROOM_BYTES);
@@ -114,8 +118,8 @@ pub fn due(state: &UploadState, at: Circumstances) -> Due {
         due.appends = false;
         return due;
     }
-    let releases = is_served && released_to(state, manifest.end) > released;
-    due.lists = releases || (is_served && state.local_start > manifest.end);
+    due.releases = is_served && released_to(state, manifest.end) > released;
+    due.lists = is_served && state.local_start > manifest.end;
     due.revises = (config.is_uploaded() && manifest.is_compacted != is_compacted(state))
         || (manifest.entries > 0 && start_of(state, manifest.is_compacted) > manifest.start)
         || (is_served
@@ -163,7 +167,8 @@ fn has_expired(
     (ms >= 0 && now.saturating_sub(retained_since) > ms) || is_too_large(size, oldest, bytes)
 }
 
-/// The end of the entries that have expired. Those that begin on the disk expire with their segments.
+/// The end of the entries before the first page that have expired. Those that begin on the disk expire with their
+/// segments.
 pub fn expired_before(state: &UploadState, at: Circumstances, manifest: &Manifest) -> Offset {
     // `state` is older than `manifest`, so its waiting bytes include the entries that are not committed yet.
     let committed_end = summary(state).map_or(0, |it| it.end);
@@ -173,7 +178,9 @@ pub fn expired_before(state: &UploadState, at: Circumstances, manifest: &Manifes
     let mut expired = 0;
     for entry in manifest.entries.iter().filter(|_| !manifest.is_compacted) {
         let is_local = entry.start.max(manifest.start) >= state.local_start;
-        if is_local || !has_expired(state, at, size, entry.bytes, entry.retained_since()) {
+        let is_page = entry.page.is_some();
+        if is_page || is_local || !has_expired(state, at, size, entry.bytes, entry.retained_since())
+        {
             break;
         }
         size -= entry.bytes;

@@ -4,6 +4,31 @@
 use crate::format::manifest::{Entry, Manifest};
 use klamm_base::ids::Offset;
 use klamm_base::metadata::uploads::ManifestSummary;
+use klamm_base::metadata::uploads::Uploads;
+
+/// Whether `newest` has the committed records at their offsets, as far as it has these offsets at all. Another
+/// cluster, or this one with a disk that was set back, may have given them to other records.
+///
+/// `manifest` is the committed one; `None` if that is lost.
+pub fn agrees(newest: &Manifest, committed: &Uploads, manifest: Option<&Manifest>) -> bool {
+    let Some(summary) = committed.manifest.as_ref().filter(|it| it.start < it.end) else {
+        return true;
+    };
+    if newest.start >= summary.end {
+        return true;
+    }
+    let Some(theirs) = newest.entries.iter().find(|it| it.end == summary.end) else {
+        return false;
+    };
+    match manifest.and_then(|it| it.entries.last()) {
+        // The same records may have been uploaded again.
+        Some(own) => {
+            let contents = |it: &Entry| (it.start, it.bytes, it.max_timestamp);
+            own.name == theirs.name || contents(own) == contents(theirs)
+        }
+        None => theirs.name.sequence <= summary.name.sequence,
+    }
+}
 
 /// What counts of the `newest` manifest in the bucket; `None` if the committed one is as good.
 ///
@@ -48,6 +73,9 @@ pub fn rebuild(summary: &ManifestSummary, found: &[Entry]) -> Option<Manifest> {
         complete_ms: summary.complete_ms,
         entries,
         unmarked: Default::default(),
+        // Unknown, so a restore must look at the markers.
+        commits_to: summary.end + 1,
+        origin: None,
     };
     // Objects that are held may have other records with the same offsets.
     (manifest.summary(summary.name) == *summary).then_some(manifest)

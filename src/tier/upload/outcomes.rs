@@ -1,9 +1,9 @@
 //! Finds the aborted transactions of an upload in its batches. The local index has no checksum, and an upload
 //! would make its errors final. Pure.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
-use crate::format::manifest::Unmarked;
+use crate::format::manifest::{Manifest, Unmarked};
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{Offset, ProducerEpoch, ProducerId};
 use klamm_protocol::record::batches::Batch;
@@ -20,19 +20,23 @@ pub struct Outcomes {
     marked: HashSet<ProducerId>,
     /// What `open` was at the end of the upload.
     unmarked: HashMap<ProducerId, (Offset, ProducerEpoch)>,
+    /// The offset after the last commit marker in the upload.
+    commits_to: Offset,
 }
 
-/// How an upload changes [`crate::format::manifest::Manifest::unmarked`].
+/// How an upload changes what its manifest knows about transactions.
 #[derive(Debug, Default)]
 pub struct Markers {
     marked: HashSet<ProducerId>,
     unmarked: Vec<(ProducerId, Unmarked)>,
+    commits_to: Offset,
 }
 
 impl Markers {
-    pub fn apply_to(self, unmarked: &mut BTreeMap<ProducerId, Unmarked>) {
-        unmarked.retain(|id, _| !self.marked.contains(id));
-        unmarked.extend(self.unmarked);
+    pub fn apply_to(self, manifest: &mut Manifest) {
+        manifest.unmarked.retain(|id, _| !self.marked.contains(id));
+        manifest.unmarked.extend(self.unmarked);
+        manifest.commits_to = manifest.commits_to.max(self.commits_to);
     }
 }
 
@@ -49,6 +53,10 @@ impl Outcomes {
         } else if header.is_control() {
             self.unmarked.remove(&header.producer_id);
             self.marked.insert(header.producer_id);
+            let marker = marker_of(header, batch.body()).unwrap_or_default();
+            if marker.is_some_and(|it| it.marker.result == TransactionResult::Commit) {
+                self.commits_to = header.next_offset();
+            }
         }
         self.add_later(batch);
     }
@@ -114,6 +122,7 @@ impl Outcomes {
         let markers = Markers {
             unmarked: unmarked.collect(),
             marked: self.marked,
+            commits_to: self.commits_to,
         };
         (self.aborted, markers)
     }

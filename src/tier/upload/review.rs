@@ -1,331 +1,199 @@
-//! Compares the folder of a partition with its metadata and its log.
+//! Compares the folder of a partition with its metadata and its log. Pure.
 //!
-//! Invariant: objects that may be the only copy of their records are never left to the search for garbage.
-//! They join the manifest, or are held.
+//! Invariants:
+//! - objects that may be the only copy of their records are never left to the search for garbage. They join the
+//!   manifest, or are held
+//! - a committed offset keeps its record, whatever another history has written to the folder
 
-use std::collections::HashSet;
 use std::ops::Range;
 
-use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
-use tracing::{error, warn};
-
-use super::due::{self, Due};
+use super::due;
 use super::history;
-use super::job::{Draft, Job, JobError};
-use crate::fetch::if_intact;
-use crate::format::index::Index;
 use crate::format::manifest::{Entry, Manifest};
 use crate::format::names::{Kind, Object};
 use crate::listing::Listing;
-use crate::troubles::BadObject;
 use klamm_base::deliberate_bug::{Bug, has_bug};
-use klamm_base::events::{self, Event};
-use klamm_base::ids::{NO_TIMESTAMP, Offset};
+use klamm_base::ids::Offset;
 use klamm_base::metadata::uploads::{ManifestSummary, UploadName};
-use klamm_base::tasks::blocking;
-use klamm_protocol::record::batch::BatchHeader;
 use klamm_replica::partition::UploadState;
 
-const PARALLEL_GETS: usize = 16;
+/// All manifests are flat.
+pub struct Facts<'a> {
+    pub state: &'a UploadState,
+    pub listing: &'a Listing,
+    pub cluster_id: &'a str,
+    /// `None` before the first upload, and if it is lost.
+    pub committed: Option<&'a Manifest>,
+    /// If it is lost: the entries in the indexes up to its sequence.
+    pub indexed: &'a [Entry],
+    pub later: &'a Later,
+    /// The uploads in which a read has met damage.
+    pub damaged: &'a [UploadName],
+    /// Uploads that contain deleted records are to be written again without them.
+    pub rewrites: bool,
+}
 
-impl Job {
-    pub async fn review(
-        &self,
-        state: &UploadState,
-        listing: &Listing,
-        draft: &mut Draft,
-    ) -> Result<(), JobError> {
-        let sequence = draft.sequence - 1;
-        let lost = due::summary(state).filter(|_| draft.manifest.is_none());
-        let has_later = listing.highest_sequence() > sequence;
-        self.tier
-            .troubles
-            .lock()
-            .forget(self.folder, |bad| !bad.was_read);
-        if has_later || lost.is_some() {
-            // A leader that has been replaced would see the same.
-            self.tier.ask_controller(None).await?;
-            if self.state().await?.uploads != state.uploads {
-                return Err(JobError::Changed);
-            }
-            draft.sequence = listing.highest_sequence().max(sequence) + 1;
-            (draft.is_correction, draft.due) = (true, Due::default());
-            // One failed commit explains the objects of the next sequence, and nothing else.
-            if (draft.sequence > sequence + 2 || lost.is_some())
-                && !has_bug(Bug::GarbageOfLaterUploads)
-            {
-                self.hold(draft);
-            }
-        }
-        if state.config.drops_uploads {
-            return Ok(());
-        }
-        let mut start = state.deleted_before;
-        if has_later && !has_bug(Bug::GarbageOfLaterUploads) {
-            start = start.max(self.adopt_later(state, listing, draft).await?);
-        }
-        match lost.filter(|_| draft.manifest.is_none()) {
-            Some(summary) => {
-                self.replace_lost(state, summary, start, listing, draft)
-                    .await
-            }
-            None if draft.is_correction => Ok(()),
-            None => self.check_entries(state, listing, draft).await,
-        }
+/// The manifests above the committed sequence.
+#[derive(Default)]
+pub struct Later {
+    pub newest: Option<(UploadName, Manifest)>,
+    /// The local log has the last batch of the newest one.
+    pub is_in_log: bool,
+    pub has_unreadable: bool,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Review {
+    /// Of the next commit.
+    pub sequence: i64,
+    /// The review needs a commit of its own, and another listing after it.
+    pub is_correction: bool,
+    /// Keep all objects that exist now.
+    pub holds: bool,
+    /// Records that only held objects have, and the manifest of these.
+    pub left_out: Option<(Range<Offset>, UploadName)>,
+    /// Replaces the committed one.
+    pub manifest: Option<Manifest>,
+    /// The committed manifest is lost, and nothing can replace it.
+    pub is_stuck: bool,
+    /// Upload the whole log.
+    pub replaces: bool,
+    /// Upload the records of these entries again.
+    pub again: Vec<Range<Offset>>,
+    /// Neither the bucket nor the log has these offsets.
+    pub gap: Option<Range<Offset>>,
+    pub bad: Vec<Bad>,
+}
+
+/// An object whose records cannot be read, and cannot be uploaded again.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Bad {
+    pub object: Object,
+    pub offsets: Range<Offset>,
+    pub is_missing: bool,
+}
+
+pub fn committed_sequence(state: &UploadState) -> i64 {
+    state.uploads.as_ref().map_or(0, |it| it.sequence)
+}
+
+pub fn review(facts: &Facts<'_>) -> Review {
+    let state = facts.state;
+    let sequence = committed_sequence(state);
+    let highest = facts.listing.highest_sequence().max(sequence);
+    let lost = due::summary(state).filter(|_| facts.committed.is_none());
+    let adopts = !has_bug(Bug::GarbageOfLaterUploads);
+    let mut review = Review {
+        sequence: highest + 1,
+        is_correction: highest > sequence || lost.is_some(),
+        // One failed commit explains the objects of the next sequence, and nothing else.
+        holds: (highest > sequence + 1 || lost.is_some()) && adopts,
+        ..Review::default()
+    };
+    if state.config.drops_uploads {
+        return review;
     }
-
-    /// Returns the offset below which the records were deleted meanwhile.
-    async fn adopt_later(
-        &self,
-        state: &UploadState,
-        listing: &Listing,
-        draft: &mut Draft,
-    ) -> Result<Offset, JobError> {
-        let sequence = state.uploads.as_ref().map_or(0, |it| it.sequence);
-        let later = listing
-            .names(Kind::Manifest)
-            .take_while(|name| name.sequence > sequence);
-        let mut newest: Option<(UploadName, Manifest)> = None;
-        for name in later.collect::<Vec<_>>() {
-            let order = |name: UploadName| (name.sequence, name.leader_epoch);
-            if newest
-                .as_ref()
-                .is_some_and(|(found, _)| order(*found) > order(name))
-            {
-                break;
-            }
-            match if_intact(self.tier.objects()?.manifest(self.folder, name).await)? {
-                Some(manifest)
-                    if newest
-                        .as_ref()
-                        .is_some_and(|(_, found)| found.end >= manifest.end) => {}
-                Some(manifest) => newest = Some((name, manifest)),
-                None => self.hold(draft),
-            }
+    let rebuilt = lost.and_then(|summary| history::rebuild(summary, facts.indexed));
+    if adopts {
+        adopt_later(facts, facts.committed.or(rebuilt.as_ref()), &mut review);
+    }
+    match (lost, facts.committed) {
+        (Some(_), _) if review.manifest.is_some() => {}
+        (Some(_), _) if rebuilt.is_some() => review.manifest = rebuilt,
+        (Some(summary), _) => replace_lost(facts, summary, &mut review),
+        (None, Some(manifest)) if !review.is_correction => {
+            check_entries(facts, manifest, &mut review);
         }
-        let Some((name, newest)) = newest else {
-            return Ok(0);
-        };
-        let committed_end = due::summary(state).map_or(0, |it| it.end);
-        let adopted = history::adopt(
-            &newest,
-            self.is_in_log(state, &newest).await?,
-            committed_end,
-            state.local_start,
-        );
-        let kept_to = adopted
-            .as_ref()
-            .map_or(committed_end.max(state.local_start), |it| it.end);
-        if kept_to.max(newest.start) < newest.end {
-            self.hold(draft);
-            draft.held.push(format!(
-                "The bucket has records from offset {} to {} that the log does not have. They may be lost from the topic. {}",
-                kept_to.max(newest.start),
-                newest.end,
-                self.held_objects(name)
-            ));
-        }
-        draft.manifest = adopted.or(draft.manifest.take());
-        Ok(newest.start)
+        (None, _) => {}
     }
+    review
+}
 
-    /// Epochs alone prove nothing: a cluster whose disks were set back uses them again.
-    async fn is_in_log(&self, state: &UploadState, manifest: &Manifest) -> Result<bool, JobError> {
-        if !(state.local_start + 1..=state.log_end).contains(&manifest.end) {
-            return Ok(false);
-        }
-        let (partition, led_since, last) =
-            (self.partition.clone(), self.led_since, manifest.end - 1);
-        let reading = move || {
-            let batch: Bytes = partition.read_to_upload(led_since, last..Offset::MAX, 1)?;
-            Ok::<_, JobError>(BatchHeader::parse(&batch))
-        };
-        let expected = (manifest.end, manifest.end_epoch, manifest.end_checksum);
-        Ok(blocking(reading)
-            .await?
-            .is_some_and(|it| (it.next_offset(), it.leader_epoch, it.crc) == expected))
+fn adopt_later(facts: &Facts<'_>, own: Option<&Manifest>, review: &mut Review) {
+    let (state, later) = (facts.state, facts.later);
+    review.holds |= later.has_unreadable;
+    let Some((name, newest)) = &later.newest else {
+        return;
+    };
+    let committed = state.uploads.as_deref().cloned().unwrap_or_default();
+    let committed_end = due::summary(state).map_or(0, |it| it.end);
+    let is_foreign = (newest.origin.as_ref()).is_some_and(|it| *it.cluster_id != *facts.cluster_id);
+    let agrees = later.is_in_log || history::agrees(newest, &committed, own);
+    review.manifest = match (agrees, is_foreign) {
+        (true, false) => history::adopt(newest, later.is_in_log, committed_end, state.local_start),
+        // The cluster from which this one was restored may have replaced the manifest.
+        (true, true) if own.is_none() => history::adopt(newest, false, committed_end, 0),
+        _ => None,
+    };
+    let kept_to = match &review.manifest {
+        Some(adopted) => adopted.end,
+        None if agrees => committed_end.max(state.local_start).min(newest.end),
+        None => first_difference(newest, own),
+    };
+    let left_out = kept_to.max(newest.start)..newest.end;
+    if !left_out.is_empty() {
+        review.left_out = Some((left_out, *name));
     }
+    review.holds |= review.left_out.is_some() || (review.manifest.is_none() && !agrees);
+}
 
-    pub fn held_objects(&self, manifest: UploadName) -> String {
-        let path = self.folder.path(Object::new(manifest, Kind::Manifest));
-        format!(
-            "The objects of {path} stay for seven days; `klamm dump` reads those that end in .log."
-        )
-    }
+/// The offset from which `newest` has other entries.
+fn first_difference(newest: &Manifest, own: Option<&Manifest>) -> Offset {
+    let is_shared = |entry: &&Entry| {
+        let found = own.and_then(|own| Some(&own.entries[own.entry_of(entry.end - 1)?]));
+        found.is_some_and(|it| it.name == entry.name)
+    };
+    let last = newest.entries.iter().rfind(is_shared);
+    last.map_or(newest.start, |entry| entry.end)
+}
 
-    pub fn report_held(&self, draft: &Draft) {
-        for message in &draft.held {
-            warn!(partition = %self.partition.name(), "{message}");
-            self.record(events::Kind::UploadsCutBack, message.clone());
-        }
-    }
-
-    fn record(&self, kind: events::Kind, message: String) {
-        let (broker, name) = (&self.tier.broker, self.partition.name());
-        broker.events().record(
-            Event::new(kind, message)
-                .node(broker.id)
-                .partition(&name.topic, name.partition),
-        );
-    }
-
-    /// Makes the manifest again from the indexes, or else from the local log. The records below `start` are
-    /// deleted.
-    async fn replace_lost(
-        &self,
-        state: &UploadState,
-        summary: &ManifestSummary,
-        start: Offset,
-        listing: &Listing,
-        draft: &mut Draft,
-    ) -> Result<(), JobError> {
-        let (objects, folder) = (self.tier.objects()?, self.folder);
-        let names: Vec<UploadName> = listing
-            .names(Kind::Index)
-            .filter(|it| it.sequence <= summary.name.sequence)
-            .collect();
-        let entries = stream::iter(names).map(|name| async move {
-            if_intact(objects.index(folder, name).await.map(|it| it.entry))
+/// Without the indexes, only the local log can replace a manifest.
+fn replace_lost(facts: &Facts<'_>, summary: &ManifestSummary, review: &mut Review) {
+    let state = facts.state;
+    // The writer of a later manifest has deleted the records before it.
+    let later_start = facts.later.newest.as_ref().map_or(0, |(_, it)| it.start);
+    let start = summary.start.max(state.deleted_before).max(later_start);
+    let is_local = summary.is_compacted || start >= state.local_start.min(summary.end);
+    review.replaces = is_local && state.config.is_uploaded() && due::can_replace(state, summary);
+    if !review.replaces {
+        review.is_stuck = true;
+        review.bad.push(Bad {
+            object: Object::new(summary.name, Kind::Manifest),
+            offsets: start..summary.end,
+            is_missing: true,
         });
-        let entries: Vec<Option<Entry>> = entries
-            .buffer_unordered(PARALLEL_GETS)
-            .try_collect()
-            .await?;
-        draft.manifest =
-            history::rebuild(summary, &entries.into_iter().flatten().collect::<Vec<_>>());
-        let object = Object::new(summary.name, Kind::Manifest);
-        let start = summary.start.max(start);
-        let is_local = summary.is_compacted || start >= state.local_start.min(summary.end);
-        if draft.manifest.is_none()
-            && !(is_local && state.config.is_uploaded() && due::can_replace(state, summary))
-        {
-            self.note_bad(object, start..summary.end, true);
-            return Err(JobError::ManifestLost);
-        }
-        warn!(partition = %self.partition.name(), object = folder.path(object), "a manifest in the bucket is missing or damaged; writing it again");
-        draft.due.replaces = draft.manifest.is_none();
-        Ok(())
     }
+}
 
-    /// Uploads the records of bad objects again if the log still has them, and closes a gap before the log.
-    async fn check_entries(
-        &self,
-        state: &UploadState,
-        listing: &Listing,
-        draft: &mut Draft,
-    ) -> Result<(), JobError> {
-        let Some(mut manifest) = draft.manifest.clone() else {
-            return Ok(());
-        };
-        manifest.remove_before(due::start_of(state, manifest.is_compacted));
-        let damaged = self.tier.troubles.lock().damaged_uploads(self.folder);
-        let is_bad = |entry: &Entry| !listing.has(entry) || damaged.contains(&entry.name);
-        let mut is_changed = false;
-        for entry in std::mem::take(&mut manifest.entries) {
-            let offsets = entry.start.max(manifest.start)..entry.end;
-            let is_local = state.local_start <= offsets.start && offsets.end <= state.stable_end;
-            if !is_bad(&entry) {
-                manifest.entries.push(entry);
-            } else if !manifest.is_compacted && is_local && state.config.is_uploaded() {
-                warn!(partition = %self.partition.name(), ?offsets, "objects in the bucket are missing or damaged; uploading their records again");
-                let cuts = self.upload_all(state, draft, offsets).await?;
-                manifest
-                    .entries
-                    .extend(cuts.into_iter().map(|cut| cut.index.entry));
-                is_changed = true;
-            } else {
-                let summary =
-                    due::summary(state).filter(|it| it.is_compacted && state.config.is_uploaded());
-                draft.due.replaces |= summary.is_some_and(|it| due::can_replace(state, it));
-                let missing = listing.missing(&entry).next();
-                if !draft.due.replaces && !listing.has(&entry) {
-                    self.note_bad(
-                        missing.unwrap_or(Object::new(entry.name, Kind::Part(0))),
-                        offsets,
-                        missing.is_some(),
-                    );
-                }
-                manifest.entries.push(entry);
-            }
+fn check_entries(facts: &Facts<'_>, manifest: &Manifest, review: &mut Review) {
+    let state = facts.state;
+    let start = manifest
+        .start
+        .max(due::start_of(state, manifest.is_compacted));
+    let is_uploaded = state.config.is_uploaded();
+    let can_replace = manifest.is_compacted
+        && is_uploaded
+        && due::summary(state).is_some_and(|it| due::can_replace(state, it));
+    review.replaces = facts.rewrites && can_replace && manifest.bytes() > state.local_bytes;
+    for entry in manifest.entries.iter().filter(|entry| entry.end > start) {
+        let offsets = entry.start.max(start)..entry.end;
+        let fault = facts.listing.fault(entry);
+        let is_bad = fault.is_some() || facts.damaged.contains(&entry.name);
+        let has_deleted = facts.rewrites && entry.start < start;
+        let is_local = state.local_start <= offsets.start && offsets.end <= state.stable_end;
+        if (is_bad || has_deleted) && !manifest.is_compacted && is_local && is_uploaded {
+            review.again.push(offsets);
+        } else if is_bad && can_replace {
+            review.replaces = true;
+        } else if let Some((object, is_missing)) = fault {
+            review.bad.push(Bad {
+                object,
+                offsets,
+                is_missing,
+            });
         }
-        if !manifest.is_compacted
-            && !manifest.entries.is_empty()
-            && manifest.end < state.local_start
-        {
-            manifest.push(
-                self.write_gap(state, draft, manifest.end..state.local_start)
-                    .await?,
-            );
-            is_changed = true;
-        }
-        let named: HashSet<UploadName> = manifest
-            .entries
-            .iter()
-            .filter(|it| !draft.due.replaces && listing.has(it))
-            .map(|it| it.name)
-            .collect();
-        let is_gone = |bad: &BadObject| {
-            !manifest
-                .entries
-                .iter()
-                .any(|it| it.name == bad.object.upload)
-                || draft.due.replaces
-        };
-        let is_over = |bad: &BadObject| {
-            is_gone(bad) || (bad.is_missing && named.contains(&bad.object.upload))
-        };
-        self.tier.troubles.lock().forget(self.folder, is_over);
-        if is_changed {
-            draft.manifest = Some(manifest);
-        }
-        Ok(())
     }
-
-    /// Neither the bucket nor the log has these offsets. Consumers must not wait for them for ever.
-    async fn write_gap(
-        &self,
-        state: &UploadState,
-        draft: &Draft,
-        offsets: Range<Offset>,
-    ) -> Result<Entry, JobError> {
-        let mut index = Index::default();
-        index.entry = Entry {
-            name: self.new_name(state, draft),
-            start: offsets.start,
-            end: offsets.end,
-            index_bytes: index.memory() as u32,
-            max_timestamp: NO_TIMESTAMP,
-            uploaded_ms: self.tier.broker.record_time(),
-            ..Entry::default()
-        };
-        self.tier
-            .put(
-                self.folder.path(Object::new(index.entry.name, Kind::Index)),
-                index.encode(),
-            )
-            .await?;
-        let message = format!(
-            "Neither the bucket nor the leader has the records from offset {} to {}. Consumers skip them.",
-            offsets.start, offsets.end
-        );
-        error!(partition = %self.partition.name(), "{message}");
-        self.record(events::Kind::RecordsSkipped, message);
-        let broker = &self.tier.broker;
-        broker
-            .replicas
-            .note_loss(self.partition.name(), offsets.start, broker.clock.wall_ms());
-        Ok(index.entry)
-    }
-
-    fn note_bad(&self, object: Object, offsets: Range<Offset>, is_missing: bool) {
-        let bad = BadObject {
-            partition: self.partition.name().clone(),
-            object,
-            offsets,
-            is_missing,
-            was_read: false,
-        };
-        self.tier.troubles.lock().add(self.folder, bad);
+    if !manifest.is_compacted && start < manifest.end && manifest.end < state.local_start {
+        review.gap = Some(manifest.end..state.local_start);
     }
 }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use super::coverage::{Coverage, Moment};
+use super::draft::Draft;
 use super::due::{Circumstances, Due, due, expired_before, released_to};
 use super::history::{adopt, rebuild};
 use super::outcomes::Outcomes;
+use super::progress::{Tail, missing_tail, reached};
 use crate::format::manifest::{Manifest, Unmarked};
 use crate::format::tests::{manifest, name};
 use klamm_base::config::TopicConfig;
@@ -15,6 +17,7 @@ use klamm_protocol::record::builder::{BatchBuilder, Producer};
 use klamm_protocol::record::compression::Codec;
 use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 use klamm_replica::partition::UploadState;
+use klamm_storage::Cut;
 use klamm_storage::transaction_index::AbortedTxn;
 
 const OVERDUE: Circumstances = Circumstances {
@@ -62,7 +65,7 @@ fn records_wait_for_their_interval_or_a_closed_and_stable_segment() {
 }
 
 #[test]
-fn only_a_tiered_topic_releases_records_and_only_after_a_listing() {
+fn only_a_tiered_topic_releases_records_and_only_those_that_were_read_back() {
     let uploaded = manifest(&[0, 50, 100]);
     let backup = state(Some(&uploaded), |_| {});
     assert_eq!(
@@ -70,8 +73,14 @@ fn only_a_tiered_topic_releases_records_and_only_after_a_listing() {
         (Due::default(), 0)
     );
     let tiered = state(Some(&uploaded), |it| it.local_retention_ms = 1);
-    assert!(due(&tiered, OVERDUE).lists);
-    assert_eq!(released_to(&tiered, 100), 100);
+    assert!(due(&tiered, OVERDUE).releases);
+    let draft = Draft::after(&tiered, Some(uploaded), Due::default());
+    let released = |verified_to| {
+        draft
+            .uploads(&tiered, None, verified_to)
+            .map(|it| it.released_to)
+    };
+    assert_eq!([0, 50, 100].map(released), [None, Some(50), Some(100)]);
 }
 
 #[test]
@@ -176,7 +185,8 @@ fn later_uploads_count_as_far_as_the_log_has_not_reused_their_offsets() {
 fn a_lost_manifest_is_made_only_of_its_own_entries() {
     let lost = manifest(&[0, 10, 20, 30]);
     let summary = lost.summary(name(9));
-    assert_eq!(rebuild(&summary, &lost.entries), Some(lost.clone()));
+    let rebuilt = rebuild(&summary, &lost.entries).unwrap();
+    assert!(rebuilt.entries == lost.entries && rebuilt.has_commit_from(30));
     assert_eq!(rebuild(&summary, &lost.entries[1..]), None);
     let mut other = lost.entries.clone();
     other[1].bytes += 1;
@@ -240,10 +250,58 @@ fn aborted_transactions_are_found_also_if_their_markers_come_later() {
         producer_epoch: 0,
         is_aborted: false,
     };
-    let mut unmarked = [(1, earlier), (9, earlier)].into();
-    markers.apply_to(&mut unmarked);
+    let mut manifest = Manifest {
+        unmarked: [(1, earlier), (9, earlier)].into(),
+        ..Manifest::empty_at(0)
+    };
+    markers.apply_to(&mut manifest);
+    assert_eq!(manifest.commits_to, 2);
     assert_eq!(
-        Vec::from_iter(unmarked.iter().map(|(id, txn)| (*id, txn.is_aborted))),
+        Vec::from_iter(
+            manifest
+                .unmarked
+                .iter()
+                .map(|(id, txn)| (*id, txn.is_aborted))
+        ),
         [(1, true), (2, false), (3, true), (4, false), (9, false)]
+    );
+}
+
+#[test]
+fn a_cut_is_reached_with_the_stable_records_and_a_tail_of_the_others() {
+    let with_cut = |uploaded: &[i64]| {
+        let mut state = state(Some(&manifest(uploaded)), |_| {});
+        let cut = Cut {
+            leader_epoch: 0,
+            stable_end: 60,
+            end: 90,
+            open: vec![(7, 0)],
+            config: state.config.clone(),
+        };
+        (state.cut, state.stable_end) = (Some(Arc::new(cut)), 60);
+        state
+    };
+    let (behind, mut tail) = (with_cut(&[0, 50]), Tail::default());
+    assert!(due(&behind, Circumstances::default()).appends);
+    assert_eq!(
+        (
+            reached(&behind, &mut tail),
+            missing_tail(&behind, &mut tail)
+        ),
+        (None, None)
+    );
+    let mut state = with_cut(&[0, 50, 60]);
+    assert_eq!(
+        (reached(&state, &mut tail), missing_tail(&state, &mut tail)),
+        (None, Some(60..90))
+    );
+    tail.end = 90;
+    let saved = reached(&state, &mut tail).unwrap();
+    assert_eq!((saved.start, saved.end, saved.open), (0, 90, vec![(7, 0)]));
+    state.high_watermark = 89;
+    assert_eq!(
+        reached(&state, &mut tail),
+        None,
+        "a new leader may lack the last record"
     );
 }

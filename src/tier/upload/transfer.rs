@@ -9,12 +9,17 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cutter::{Cut, Cutter, PART_BYTES};
+use super::draft::Draft;
 use super::due;
-use super::job::{Draft, Job, JobError};
+use super::job::{Job, JobError};
+use super::progress::Tail;
+use super::review::committed_sequence;
 use crate::format::manifest::Manifest;
 use crate::format::names::{Kind, Object};
+use crate::format::point::TailPart;
 use klamm_base::ErrorCode;
 use klamm_base::ids::Offset;
+use klamm_base::metadata::uploads::UploadName;
 use klamm_base::tasks::{Subtasks, blocking};
 use klamm_replica::partition::{Partition, UploadState};
 
@@ -30,7 +35,7 @@ const MAX_EXTENSIONS: usize = 8;
 /// A part keeps its memory until the store has let go of it, also after a timeout.
 struct Part(
     Vec<u8>,
-    #[expect(dead_code, reason = "only its drop matters")] OwnedSemaphorePermit,
+    #[expect(dead_code, reason = "only its drop matters")] Option<OwnedSemaphorePermit>,
 );
 
 impl AsRef<[u8]> for Part {
@@ -54,11 +59,15 @@ impl Position {
 }
 
 impl Job {
-    /// Adds the records after the end to the manifest of the draft, or replaces it.
+    /// Adds the records after the end to the manifest of the draft, or replaces it, if that is due. After a
+    /// failure, the draft is unchanged.
     pub async fn upload(&self, state: &UploadState, draft: &mut Draft) -> Result<(), JobError> {
+        if !draft.due.appends && !draft.due.replaces {
+            return Ok(());
+        }
         let before_ms = self.tier.broker.record_time() - 1;
         self.flush(state).await?;
-        let earlier = draft.manifest.take().filter(|_| !draft.due.replaces);
+        let earlier = draft.manifest.clone().filter(|_| !draft.due.replaces);
         let mut manifest = earlier.unwrap_or_else(|| Manifest::empty_at(state.local_start));
         if manifest.end < state.local_start {
             // The review has closed a gap after records that are not deleted.
@@ -81,7 +90,7 @@ impl Job {
         };
         for cut in cuts {
             manifest.push(cut.index.entry);
-            cut.markers.apply_to(&mut manifest.unmarked);
+            cut.markers.apply_to(&mut manifest);
             (manifest.end_epoch, manifest.end_checksum) = (cut.end_epoch, cut.end_checksum);
         }
         let mut coverage = self.coverage.clone();
@@ -91,14 +100,14 @@ impl Job {
         if let Some(replaced) =
             due::summary(state).filter(|it| draft.due.replaces && due::may_have_lost(state, it))
         {
-            self.hold(draft);
+            draft.hold_all(before_ms);
             let mut message = format!(
                 "The log differs from its backup, and is uploaded again. {}",
                 self.held_objects(replaced.name)
             );
             if replaced.is_compacted && due::is_compacted(state) {
                 message += &format!(
-                    " `klamm cluster recover --from-bucket` with `--at {before_ms}` restores them, within remote.log.delete.delay.ms."
+                    " `klamm topic restore` with `--at {before_ms}` restores them, within remote.log.delete.delay.ms."
                 );
             }
             draft.held.push(message);
@@ -172,57 +181,22 @@ impl Job {
         draft: &Draft,
         offsets: Range<Offset>,
     ) -> Result<Cut, JobError> {
-        let name = self.new_name(state, draft);
-        let mut cutter = Cutter::new(
-            self.partition.clone(),
-            self.led_since,
-            name,
-            offsets.start,
-            offsets.end,
-        );
+        let name = self.new_name(state, draft.sequence);
+        let mut cutter = self.cutter(name, offsets.clone());
         let mut puts = Subtasks::default();
-        // Most uploads are small, and many of them share the memory.
-        let is_small = state.waiting_bytes < MEMORY_UNIT as u64 / 2
-            && offsets.start >= due::summary(state).map_or(0, |it| it.end);
-        let mut capacity = if is_small { MEMORY_UNIT } else { PART_BYTES };
+        let mut is_small = is_small(state, offsets.start);
         while !cutter.is_complete() {
-            let memory = self
-                .tier
-                .uploader
-                .memory
-                .clone()
-                .acquire_many_owned((capacity / MEMORY_UNIT) as u32);
-            let memory = memory.await.expect("it is never closed");
+            let part;
+            (cutter, part) = self.next_part(cutter, std::mem::take(&mut is_small)).await;
             while let Some(put) = puts.try_join_next() {
                 put?;
             }
-            let turn = if capacity == PART_BYTES {
-                let turns = &self.tier.uploader.turns;
-                timeout(TURN_TIMEOUT, turns.acquire()).await.ok()
-            } else {
-                None
-            };
-            let part;
-            (cutter, part) = blocking(move || {
-                let part = cutter.next_part(capacity);
-                (cutter, part)
-            })
-            .await;
-            drop(turn);
-            capacity = PART_BYTES;
             let Some((number, bytes)) = part? else {
                 continue;
             };
-            self.tier
-                .uploader
-                .pace
-                .admit(bytes.len(), || self.tier.broker.config().bucket.copy_rate)
-                .await;
-            let (tier, path) = (
-                self.tier.clone(),
-                self.folder.path(Object::new(name, Kind::Part(number))),
-            );
-            puts.start(async move { tier.put(path, Bytes::from_owner(Part(bytes, memory))).await });
+            let tier = self.tier.clone();
+            let path = self.folder.path(Object::new(name, Kind::Part(number)));
+            puts.start(async move { tier.put(path, bytes).await });
         }
         let now = self.tier.broker.record_time();
         let cut = blocking(move || cutter.finish(now)).await?;
@@ -237,4 +211,90 @@ impl Job {
             .await?;
         Ok(cut)
     }
+
+    /// Adds `offsets` to the tail, part by part, so that a failure loses only one.
+    pub(super) async fn upload_tail(
+        &self,
+        state: &UploadState,
+        offsets: Range<Offset>,
+        tail: &mut Tail,
+    ) -> Result<(), JobError> {
+        let mut is_small = is_small(state, offsets.start);
+        while tail.end < offsets.end {
+            let name = self.new_name(state, committed_sequence(state));
+            let cutter = self.cutter(name, tail.end..offsets.end);
+            let (cutter, part) = self.next_part(cutter, std::mem::take(&mut is_small)).await;
+            if let Some((_, bytes)) = part? {
+                let copy = bytes.clone();
+                let part = TailPart {
+                    name,
+                    start: tail.end,
+                    end: cutter.position(),
+                    bytes: bytes.len() as u32,
+                    checksum: blocking(move || crc32c::crc32c(&copy)).await,
+                };
+                let path = self.folder.path(Object::new(name, Kind::Tail));
+                self.tier.put(path, bytes).await?;
+                tail.parts.push(part);
+            }
+            tail.end = cutter.position();
+        }
+        Ok(())
+    }
+
+    fn cutter(&self, name: UploadName, offsets: Range<Offset>) -> Cutter {
+        let partition = self.partition.clone();
+        Cutter::new(partition, self.led_since, name, offsets.start, offsets.end)
+    }
+
+    /// Waits for the memory of one part.
+    pub(super) async fn part_memory(&self, is_small: bool) -> OwnedSemaphorePermit {
+        let memory = self.tier.uploader.memory.clone();
+        let units = (capacity(is_small) / MEMORY_UNIT) as u32;
+        let acquired = memory.acquire_many_owned(units).await;
+        acquired.expect("it is never closed")
+    }
+
+    /// Waits for memory, reads the next part, and waits for the rate.
+    async fn next_part(
+        &self,
+        mut cutter: Cutter,
+        is_small: bool,
+    ) -> (Cutter, Result<Option<(u32, Bytes)>, ErrorCode>) {
+        let (uploader, waits) = (&self.tier.uploader, !(self.is_urgent && is_small));
+        let memory = if waits {
+            Some(self.part_memory(is_small).await)
+        } else {
+            None
+        };
+        let turn = if is_small {
+            None
+        } else {
+            timeout(TURN_TIMEOUT, uploader.turns.acquire()).await.ok()
+        };
+        let (cutter, part) = blocking(move || {
+            let part = cutter.next_part(capacity(is_small));
+            (cutter, part)
+        })
+        .await;
+        drop(turn);
+        if let Ok(Some((_, bytes))) = &part
+            && waits
+        {
+            let rate = || self.tier.broker.config().bucket.copy_rate;
+            uploader.pace.admit(bytes.len(), rate).await;
+        }
+        let with_memory = |(number, bytes)| (number, Bytes::from_owner(Part(bytes, memory)));
+        (cutter, part.map(|part| part.map(with_memory)))
+    }
+}
+
+/// Most uploads are small, and many of them share the memory.
+fn is_small(state: &UploadState, start: Offset) -> bool {
+    state.waiting_bytes < MEMORY_UNIT as u64 / 2
+        && start >= due::summary(state).map_or(0, |it| it.end)
+}
+
+fn capacity(is_small: bool) -> usize {
+    if is_small { MEMORY_UNIT } else { PART_BYTES }
 }

@@ -27,10 +27,10 @@ keys! {
         /// `log.retention.bytes`.
         "log.local.retention.bytes" = "-2": i64 { bytes, at_least(-2), cluster_wide }
 
-        /// Longest wait of a record for its upload. A restore loses at most the records of this time.
+        /// Time between two restore points. A restore loses the records since the newest one.
         "remote.copy.interval.ms" = "3600000" => copy_interval_ms: i64 { millis, at_least(100), cluster_wide }
 
-        /// Time that the bucket keeps a deleted topic, and earlier metadata.
+        /// Time that the bucket keeps a restore point after the next one, and with it deleted records and topics.
         "remote.log.delete.delay.ms" = "86400000" => delete_delay_ms: i64 { millis, at_least(0), cluster_wide }
 
         /// Memory of a node for all reads from the bucket. The default takes at most a sixteenth of the memory.

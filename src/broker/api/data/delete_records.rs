@@ -14,11 +14,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::delete_records_request::DeleteRecordsTopic;
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
-use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
+use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
@@ -51,14 +53,37 @@ struct Unfinished {
     for_metadata: Option<(LeaderEpoch, Offset)>,
 }
 
+/// A partition of the request, unless the client may not delete its records.
+type Asked = (DeleteRecordsPartition, Result<Arc<Partition>, ErrorCode>);
+
 pub fn handle(cx: &Context, request: DeleteRecordsRequest) -> Reply<DeleteRecordsResponse> {
-    let mut topics: Vec<(_, Vec<Deleted>)> = request
-        .topics
-        .into_iter()
-        .map(|topic| (topic.name.clone(), delete_topic(cx, &topic)))
-        .collect();
+    let topics = request.topics.into_iter();
+    let topics: Vec<_> = topics.map(|it| (it.name.clone(), find(cx, it))).collect();
     let broker = cx.broker().clone();
-    let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let began = Instant::now();
+    let found = topics.iter().flat_map(|(_, asked)| asked);
+    let found = found.filter_map(|(_, partition)| partition.clone().ok());
+    let bucket = broker.front.bucket.get();
+    let waiting = bucket.and_then(|it| it.before_deletion(found.collect(), began + timeout / 2));
+    let Some(waiting) = waiting else {
+        return delete_all(broker, topics, began + timeout);
+    };
+    Reply::Postponed(Box::pin(async move {
+        waiting.await;
+        delete_all(broker, topics, began + timeout)
+    }))
+}
+
+fn delete_all(
+    broker: Arc<Broker>,
+    topics: Vec<(TopicName, Vec<Asked>)>,
+    deadline: Instant,
+) -> Reply<DeleteRecordsResponse> {
+    let mut topics: Vec<(_, Vec<Deleted>)> = topics
+        .into_iter()
+        .map(|(name, asked)| (name, asked.into_iter().map(delete).collect()))
+        .collect();
     Reply::later(async move {
         let logs = broker.clone();
         let sync = move || {
@@ -163,33 +188,36 @@ async fn replicated(
     }
 }
 
-fn delete_topic(cx: &Context, topic: &DeleteRecordsTopic) -> Vec<Deleted> {
+fn find(cx: &Context, topic: DeleteRecordsTopic) -> Vec<Asked> {
     let replicas = &cx.broker().replicas;
     let allowed = cx.session.check(Delete, Topic, &topic.name);
-    let partitions = topic.partitions.iter().map(|asked| {
+    let partitions = topic.partitions.into_iter().map(|asked| {
         let find = |()| replicas.partition_or_error(&topic.name, asked.partition_index);
-        let deleted = match allowed.and_then(find) {
-            Err(absent) => Err(absent),
+        let found = match allowed.and_then(find) {
             Ok(_) if is_internal(&topic.name) => Err(ErrorCode::InvalidTopicException),
-            Ok(partition) => partition
-                .delete_records(asked.offset)
-                .map(|deleted| (deleted, partition)),
+            found => found,
         };
-        let result =
-            DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
-        match deleted {
-            Ok((deletion, partition)) => (
-                result.with_low_watermark(deletion.log_start),
-                Some(Unfinished {
-                    partition,
-                    directory: deletion.directory,
-                    for_metadata: deletion.for_metadata,
-                }),
-            ),
-            Err(code) => (refused(result, code), None),
-        }
+        (asked, found)
     });
     partitions.collect()
+}
+
+fn delete((asked, found): Asked) -> Deleted {
+    let result =
+        DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
+    let deleted =
+        found.and_then(|partition| Ok((partition.delete_records(asked.offset)?, partition)));
+    match deleted {
+        Ok((deletion, partition)) => (
+            result.with_low_watermark(deletion.log_start),
+            Some(Unfinished {
+                partition,
+                directory: deletion.directory,
+                for_metadata: deletion.for_metadata,
+            }),
+        ),
+        Err(code) => (refused(result, code), None),
+    }
 }
 
 fn refused(result: DeleteRecordsPartitionResult, code: ErrorCode) -> DeleteRecordsPartitionResult {

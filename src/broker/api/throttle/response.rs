@@ -3,6 +3,7 @@
 use kafka_protocol::messages::*;
 
 use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsResponse};
+use klamm_protocol::backup::{BackupStepResponse, ListBackupsResponse, RunBackupResponse};
 use klamm_protocol::balance::BalanceResponse;
 use klamm_protocol::bucket::{DescribeBucketResponse, TakeBucketResponse};
 use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
@@ -119,6 +120,9 @@ throttle_times! {
         DescribeLinksResponse
         DescribeBucketResponse
         TakeBucketResponse
+        BackupStepResponse
+        ListBackupsResponse
+        RunBackupResponse
         DescribeEventsResponse
         CopyEventsResponse
         PeerHelloResponse

@@ -27,6 +27,17 @@ pub struct Report {
     pub snapshot_time: TimestampMs,
     /// All records that were acknowledged before this time are restored. Null if that is unknown.
     pub complete_to: Option<TimestampMs>,
+    /// The moment at which all transactions are whole. Null if the bucket has no restore point up to that time.
+    pub restore_point: Option<TimestampMs>,
+    /// Whether transactions may be torn, and groups ahead of their output.
+    pub may_be_torn: bool,
+    /// The partitions whose newest records the restore point lacks.
+    pub partitions_behind: Vec<String>,
+    /// Dynamic configs of single nodes, as `key=value`. They have become defaults of the cluster.
+    pub kept_configs: Vec<String>,
+    /// Topics that only an earlier cluster in this bucket had, and the time for `--at` that restores them.
+    pub former_topics: Vec<String>,
+    pub former_time: Option<TimestampMs>,
     pub is_secured: bool,
     /// The defaults for the cluster that the original nodes had in their configuration, as `key=value`.
     pub node_settings: BTreeSet<String>,
@@ -37,7 +48,7 @@ pub struct Report {
     pub lowered_offsets: usize,
     pub damaged_snapshots: Vec<String>,
     pub missing_objects: Vec<MissingObject>,
-    /// Objects of compacted topics whose records were left out.
+    /// Objects whose records were left out.
     pub skipped_objects: Vec<String>,
     pub topics: Vec<TopicReport>,
 }
@@ -57,6 +68,10 @@ pub struct TopicReport {
     pub has_backup: bool,
     /// Otherwise, its uploads were off, and `complete_to` does not apply to it.
     pub is_uploaded: bool,
+    /// Transactions that were committed after the restore point are aborted in it.
+    pub has_later_commits: bool,
+    /// Uploaded offsets after the end of its partitions. `--latest` restores them.
+    pub offsets_left_out: Offset,
     pub partitions: Vec<PartitionReport>,
 }
 
@@ -87,6 +102,11 @@ impl Report {
         users.dedup();
         let published = image.defaults().values().flat_map(|node| &node.values);
         let settings = published.filter(|(key, _)| **key != protection::FILE_NAME);
+        let point_ms = plan.point_name.map_or(0, |it| it.time);
+        let behind = plan
+            .partitions
+            .iter()
+            .filter(|it| it.is_uploaded && it.complete_ms < point_ms);
         Self {
             node_settings: settings
                 .map(|(key, value)| format!("{key}={value}"))
@@ -100,6 +120,20 @@ impl Report {
             cluster_id: None,
             snapshot_time: plan.snapshot_name.time,
             complete_to: Some(plan.complete_ms()).filter(|time| *time > 0),
+            restore_point: plan.point_name.map(|it| it.time),
+            may_be_torn: plan.point_name.is_none() || plan.wish.is_latest,
+            partitions_behind: behind.map(|it| it.name.to_string()).collect(),
+            kept_configs: plan
+                .kept_configs()
+                .iter()
+                .map(|(key, value)| format!("{key}={value}"))
+                .collect(),
+            former_topics: plan
+                .former
+                .iter()
+                .flat_map(|(_, topics)| topics.clone())
+                .collect(),
+            former_time: plan.former.as_ref().map(|(time, _)| *time),
             is_secured: plan.snapshot.protection.is_secured(),
             users: users.len(),
             acls: image.access().acls().count(),
@@ -136,7 +170,7 @@ impl Report {
             let records = match (topic.has_backup, topic.is_compacted) {
                 (false, _) => "none were uploaded",
                 (true, true) => "are downloaded",
-                (true, false) => "stay in the bucket",
+                (true, false) => "are read from the bucket",
             };
             table.row([
                 topic.name.clone(),
@@ -163,21 +197,59 @@ impl Report {
         if !self.topics.is_empty() {
             text += &format!("\n{}\n", table.render());
         }
-        let off = self.topics.iter().filter(|it| !it.is_uploaded);
-        let off: Vec<&str> = off.map(|it| &*it.name).collect();
-        let except = if off.is_empty() {
-            String::new()
-        } else {
-            format!(", except {}, whose uploads were off", list(&off))
-        };
-        text + &match self.complete_to {
-            Some(_) if !self.missing_objects.is_empty() => "The backup is incomplete, because objects are missing.\n".into(),
-            Some(time) => format!(
-                "The backup is complete up to {}{except}. Partitions end at different times after that, so later transactions may be incomplete.\n",
+        text += &self.verdict();
+        if let Some(time) = self.former_time {
+            text += &format!(
+                "An earlier cluster in this bucket had further topics: {}. To restore that one, add --at {}.\n",
+                list(&self.former_topics),
                 shown(time)
-            ),
-            None => "It is unknown up to which time the backup is complete: some partitions were still waiting for their first upload.\n".into(),
+            );
         }
+        text
+    }
+
+    fn names(&self, is_chosen: impl Fn(&TopicReport) -> bool) -> Option<String> {
+        let names: Vec<&str> = self
+            .topics
+            .iter()
+            .filter(|it| is_chosen(it))
+            .map(|it| &*it.name)
+            .collect();
+        (!names.is_empty()).then(|| list(&names))
+    }
+
+    fn verdict(&self) -> String {
+        let off = self.names(|it| !it.is_uploaded);
+        let except = off
+            .map(|it| format!(", except {it}, whose uploads were off"))
+            .unwrap_or_default();
+        let mut text = match self.complete_to {
+            _ if !self.missing_objects.is_empty() => "The backup is incomplete, because objects are missing.\n".into(),
+            Some(time) => format!("The backup is complete up to {}{except}.\n", shown(time)),
+            None => "It is unknown up to which time the backup is complete: some partitions were still waiting for their first upload.\n".into(),
+        };
+        let Some(time) = self.restore_point.filter(|_| !self.may_be_torn) else {
+            return text
+                + "Partitions end at different times, so the last transactions may be torn.\n";
+        };
+        if self.complete_to == Some(time) {
+            text += "Transactions and groups are as they were at that restore point.\n";
+        } else {
+            text += &format!(
+                "Transactions and groups are as they were at the restore point {}, which lacks records of {}.\n",
+                shown(time),
+                list(&self.partitions_behind)
+            );
+        }
+        if let Some(topics) = self.names(|it| it.has_later_commits) {
+            text += &format!("Later transactions are aborted in {topics}; --latest keeps them.\n");
+        }
+        if let Some(topics) = self.names(|it| it.offsets_left_out > 0) {
+            text += &format!(
+                "Later records of {topics} are left out, because some before them were deleted; --latest takes them instead.\n"
+            );
+        }
+        text
     }
 
     pub fn next_steps(&self, dir: &Path) -> String {
@@ -218,7 +290,19 @@ impl Report {
         text += "2. Add further nodes with the same configuration and --join. Then run `klamm cluster rebalance --raise 3`.\n\
                  3. If the original cluster is stopped for good, run `klamm cluster bucket --take-over`. Until then, this\n   \
                  cluster only reads the bucket, and its new records have no backup.\n";
-        if let Some(time) = self.complete_to {
+        if !self.kept_configs.is_empty() {
+            let configs: Vec<_> = self
+                .kept_configs
+                .iter()
+                .map(|it| escaped(it).to_string())
+                .collect();
+            text += &format!(
+                "These configs of single nodes are now defaults of the cluster: {}\n",
+                configs.join(" ")
+            );
+        }
+        let may_be_ahead = self.may_be_torn || !self.partitions_behind.is_empty();
+        if let Some(time) = self.complete_to.filter(|_| may_be_ahead) {
             text += &format!(
                 "A group whose output may be lost can process its input again: `klamm group reset-offsets GROUP --all-topics --only-back --to-datetime '{}'`. If it had a lag then, choose a time that much earlier.\n",
                 shown(time)
@@ -248,10 +332,15 @@ fn topic(partitions: &[PlannedPartition]) -> TopicReport {
     });
     TopicReport {
         name: partitions[0].name.topic.to_string(),
-        bytes: manifests().map(|it| it.bytes()).sum(),
+        bytes: partitions.iter().map(|it| it.bytes()).sum(),
         is_compacted: manifests().any(|it| it.is_compacted),
         is_uploaded: partitions[0].is_uploaded,
-        has_backup: manifests().next().is_some(),
+        has_backup: partitions.iter().any(|it| it.has_backup()),
+        has_later_commits: partitions.iter().any(|it| it.aborts_from.is_some()),
+        offsets_left_out: partitions
+            .iter()
+            .map(|it| (it.uploaded_end - it.end).max(0))
+            .sum(),
         partitions: reports.collect(),
     }
 }

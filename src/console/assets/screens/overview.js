@@ -82,10 +82,11 @@ function Disks({ disks }) {
   );
 }
 
-function backupFigure({ is_owner, age_seconds, interval_seconds }) {
-  const tone = !is_owner ? "bad" : age_seconds > 2 * interval_seconds && "warn";
-  if (age_seconds === 0) return ["Backup", is_owner ? "complete" : "stopped", tone];
-  return ["Backup", duration(age_seconds * 1000), tone, "oldest record without one"];
+function backupFigure({ is_owner, is_late, age_seconds, restore_point }) {
+  if (!is_owner) return ["Backup", "stopped", "bad"];
+  if (age_seconds === 0) return ["Backup", "complete", false];
+  if (!restore_point) return ["Backup", "unknown", is_late ? "bad" : "warn", "no complete restore point"];
+  return ["Backup", duration(age_seconds * 1000), is_late && "bad", "since the newest restore point"];
 }
 
 /** The large numbers are all about the topics of users. Those of internal topics are below them. */

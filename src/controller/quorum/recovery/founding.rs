@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::error::{RecoveryError, refused};
 use super::node::METADATA_DIR;
 use super::plan::rebuilt;
-use super::{Recovery, Wish};
+use super::{Recovery, Wish, remove};
 use crate::quorum::error::QuorumError;
 use crate::quorum::raft::{LogId, Membership, StoredMembership, Vote, VoterKey, VoterNode};
 use crate::quorum::snapshot_file::SnapshotDir;
@@ -30,6 +30,10 @@ use klamm_base::metadata::{
 /// Dynamic keys that name files on the machines of the original cluster.
 const FILES: [&str; 2] = ["ssl.keystore.", "ssl.truststore."];
 
+const MARKER: &[u8] = b"--from-bucket\n";
+/// The file in which a restore notes what it writes.
+pub const PROGRESS: &str = "restoring";
+
 pub struct Founder<'a> {
     pub id: BrokerId,
     /// Its logs were closed with the next broker epoch of the image.
@@ -42,31 +46,46 @@ pub fn metadata_dir(dir: &Path) -> PathBuf {
     dir.join(METADATA_DIR)
 }
 
-pub fn check_empty(disk: &dyn Disk, dir: &Path) -> Result<(), RecoveryError> {
-    let entries = match disk.list(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        listed => listed.map_err(QuorumError::io("list", dir))?,
+/// Fails unless the directory is empty, or has only what an interrupted restore has written.
+pub fn check_unused(disk: &dyn Disk, dir: &Path) -> Result<(), RecoveryError> {
+    let list = |dir: &Path| match disk.list(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        listed => listed.map_err(QuorumError::io("list", dir)),
     };
-    if entries.iter().all(|entry| entry.name == "lost+found") {
+    let marker = disk.read(&metadata_dir(dir).join(RECOVERING)).ok();
+    let is_before_marker = list(&metadata_dir(dir))?
+        .iter()
+        .all(|it| it.name.starts_with(RECOVERING));
+    let is_unused = |name: &str| {
+        name == "lost+found" || (name == METADATA_DIR && is_before_marker && marker.is_none())
+    };
+    // The last step replaces the marker with that of an ordinary recovery.
+    let is_restore = marker.as_deref() == Some(MARKER)
+        || (marker.is_some() && disk.exists(&metadata_dir(dir).join(PROGRESS)));
+    if is_restore || list(dir)?.iter().all(|entry| is_unused(&entry.name)) {
         return Ok(());
     }
-    let advice = if disk.exists(&metadata_dir(dir).join(RECOVERING)) {
-        "an earlier recovery was interrupted there. If it was one from a bucket, delete all that the directory contains, and repeat the command"
+    let advice = if marker.is_some() {
+        "an earlier recovery was interrupted there; repeat that command"
     } else {
         "choose another directory with --data, or move its contents away"
     };
     Err(refused(format!("{} is not empty", dir.display()), advice))
 }
 
-/// From here on, a node does not start in the directory until [`finish`] has succeeded.
+/// From here on, a node does not start in the directory until [`finish`] has succeeded. Removes the metadata of an
+/// earlier attempt.
 pub fn begin(disk: &dyn Disk, dir: &Path) -> Result<(), RecoveryError> {
-    check_empty(disk, dir)?;
+    check_unused(disk, dir)?;
     let dir = metadata_dir(dir);
     let path = dir.join(RECOVERING);
     let created = disk
         .create_durable_dir(&dir)
-        .and_then(|()| disk.replace(&path, b"--from-bucket\n"));
-    Ok(created.map_err(QuorumError::io("create", &path))?)
+        .and_then(|()| disk.replace(&path, MARKER));
+    created.map_err(QuorumError::io("create", &path))?;
+    Ok(remove(disk, &dir, |name| {
+        name != RECOVERING && name != PROGRESS
+    })?)
 }
 
 /// Returns the id of the new cluster.

@@ -3,6 +3,7 @@
 
 mod comparing;
 mod ending;
+mod holding;
 mod initializing;
 mod partitions;
 mod random;

@@ -1,0 +1,250 @@
+//! `klamm backup now`, `verify` and `purge`.
+
+use std::io::{self, IsTerminal};
+use std::sync::Arc;
+
+use clap::Args;
+use serde::Serialize;
+
+use super::access::{Direct, failed, on_progress, progress_bar, with_reports};
+use super::state::{describe_points, judge};
+use crate::choice::is_confirmed;
+use crate::error::{CliError, Result};
+use crate::output::{Format, note};
+use crate::when;
+use klamm_base::ids::TimestampMs;
+use klamm_client::Client;
+use klamm_client::times::shown;
+use klamm_client::words::{plural, size};
+use klamm_protocol::backup::{Action, Outcome};
+use klamm_tier::restore::{self, Wish};
+
+/// The most partitions that an error lists.
+const MAX_LISTED: usize = 20;
+
+#[derive(Args)]
+#[command(
+    after_help = "The restore point has all records that were acknowledged before the command began. The exit code is 1 if it lacks some of them, or if there is none. The other partitions are uploaded in any case.
+
+Examples:
+  klamm backup now"
+)]
+pub struct Now {}
+
+#[derive(Args)]
+#[command(
+    after_help = "It downloads the whole backup once. A leader that still has the records of a bad object uploads them again. The exit code is 1 if an object is missing or damaged, or if the backup is late.
+
+Examples:
+  klamm backup verify
+  klamm backup verify --at '2h ago' --from-bucket s3://bucket/klamm"
+)]
+pub struct Verify {
+    /// Verify the restore to this time, such as '2h ago'
+    #[arg(long, value_name = "TIME", value_parser = when::past)]
+    at: Option<TimestampMs>,
+    #[command(flatten)]
+    direct: Direct,
+}
+
+#[derive(Args)]
+#[command(
+    after_help = "Use it to erase deleted records from the bucket, or to make room in a full one. It takes a new restore point, which is the only one afterwards.
+
+Examples:
+  klamm backup purge"
+)]
+pub struct Purge {
+    /// Purge without asking
+    #[arg(long, short)]
+    yes: bool,
+}
+
+/// The fields are those of the commands' JSON.
+#[derive(Serialize)]
+struct Report {
+    /// Null if there is none.
+    restore_point: Option<TimestampMs>,
+    is_complete: bool,
+    obstacle: Option<String>,
+    problems: Vec<Problem>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    verified_objects: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    verified_bytes: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted_restore_points: Option<i64>,
+}
+
+#[derive(Serialize)]
+struct Problem {
+    /// Null without the right to describe the topic.
+    topic: Option<String>,
+    partition: i32,
+    problem: String,
+}
+
+impl Report {
+    fn of(action: Action, outcome: Outcome) -> Self {
+        let problems = outcome.problems.into_iter().map(|it| Problem {
+            topic: Some(it.topic).filter(|name| !name.is_empty()),
+            partition: it.partition,
+            problem: it.problem,
+        });
+        let problems: Vec<Problem> = problems.collect();
+        Self {
+            restore_point: Some(outcome.point_ms).filter(|time| *time > 0),
+            is_complete: outcome.obstacle.is_none() && problems.is_empty(),
+            obstacle: outcome.obstacle,
+            problems,
+            verified_objects: (action == Action::Verify).then_some(outcome.objects),
+            verified_bytes: (action == Action::Verify).then_some(outcome.bytes),
+            deleted_restore_points: (action == Action::Purge).then_some(outcome.objects),
+        }
+    }
+
+    /// `message` is the error unless the report has an obstacle.
+    fn check(&self, message: &str, tip: &str) -> Result {
+        if self.is_complete {
+            return Ok(());
+        }
+        let named = self.problems.iter().take(MAX_LISTED).map(|it| {
+            let topic = it.topic.as_deref().unwrap_or("(hidden)");
+            format!("{topic}-{}: {}", it.partition, it.problem)
+        });
+        let more =
+            (self.problems.len() > MAX_LISTED).then(|| "and more; --output json lists them".into());
+        Err(CliError::Several {
+            message: match &self.obstacle {
+                Some(obstacle) => format!("{message}: {obstacle}"),
+                None => message.to_owned(),
+            },
+            items: named.chain(more).collect(),
+            tip: Some(tip.to_owned()),
+        })
+    }
+
+    fn point_text(&self) -> String {
+        match self.restore_point {
+            Some(time) if self.is_complete => {
+                format!("The restore point {} is in the bucket.\n", shown(time))
+            }
+            Some(time) => format!(
+                "The restore point {} is in the bucket, but it is partial.\n",
+                shown(time)
+            ),
+            None => String::new(),
+        }
+    }
+}
+
+async fn run(
+    client: &Client,
+    action: Action,
+    at: Option<TimestampMs>,
+    step: &str,
+) -> Result<Report> {
+    let bar = progress_bar(step);
+    let on_progress = |left: i64| {
+        let all = bar.length().unwrap_or(0).max(left.max(0) as u64);
+        bar.set_length(all);
+        bar.set_position(all - left.max(0) as u64);
+    };
+    let outcome = with_reports(&bar, client.run_backup(action, at, on_progress)).await?;
+    Ok(Report::of(action, outcome))
+}
+
+const NO_COMPLETE_POINT: &str = "the bucket has no new complete restore point";
+const ASK_STATUS: &str = "'klamm cluster status' says what to do; then repeat the command";
+
+impl Now {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        describe_points(client).await?;
+        let report = run(client, Action::Now, None, "Uploading").await?;
+        format.print(&report, || report.point_text())?;
+        report.check(NO_COMPLETE_POINT, ASK_STATUS)
+    }
+}
+
+impl Verify {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        const STEP: &str = "Reading the backup";
+        let (report, backup) = match self.direct.open()? {
+            Some(objects) => {
+                let (bar, wish) = (
+                    progress_bar(STEP),
+                    Wish {
+                        at: self.at,
+                        ..Wish::default()
+                    },
+                );
+                let verifying =
+                    restore::verify(objects, wish, Arc::new(|| i64::MAX), on_progress(&bar));
+                let verified = with_reports(&bar, verifying).await.map_err(failed)?;
+                (Report::of(Action::Verify, verified.outcome), None)
+            }
+            None => {
+                let backup = describe_points(client).await?;
+                (
+                    run(client, Action::Verify, self.at, STEP).await?,
+                    Some(backup),
+                )
+            }
+        };
+        format.print(&report, || {
+            let objects = plural(report.verified_objects.unwrap_or(0), "object");
+            let read = format!(
+                "Read {} of records in {objects}",
+                size(report.verified_bytes.unwrap_or(0))
+            );
+            match report.restore_point {
+                _ if !report.is_complete => format!("{read}.\n"),
+                Some(time) => format!("{read}. The restore point {} is intact.\n", shown(time)),
+                None => format!("{read}. They are intact, but the bucket has no restore point.\n"),
+            }
+        })?;
+        report.check(
+            "the backup is not complete",
+            "leaders upload the records of bad objects again if they have them; run 'klamm backup now', and verify again",
+        )?;
+        backup
+            .as_ref()
+            .filter(|_| self.at.is_none())
+            .map_or(Ok(()), judge)
+    }
+}
+
+impl Purge {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        describe_points(client).await?;
+        if !self.yes {
+            confirm(client).await?;
+        }
+        let report = run(client, Action::Purge, None, "Purging").await?;
+        format.print(&report, || {
+            let deleted = plural(report.deleted_restore_points.unwrap_or(0), "restore point");
+            format!("Deleted {deleted}.\n{}", report.point_text())
+        })?;
+        report.check("the bucket may still have deleted records", ASK_STATUS)
+    }
+}
+
+async fn confirm(client: &Client) -> Result {
+    let listed = client.list_backups().await?;
+    note(format!(
+        "This deletes {} and {} from the bucket for good. Earlier mistakes can then no longer be undone.",
+        plural(listed.points.len() as i64, "restore point"),
+        plural(listed.deleted_topics.len() as i64, "deleted topic"),
+    ));
+    if !io::stdin().is_terminal() {
+        return Err(CliError::failed_with_tip(
+            "nothing was changed",
+            "pass --yes to purge without asking",
+        ));
+    }
+    if is_confirmed("Purge the backup?").await {
+        Ok(())
+    } else {
+        Err(CliError::failed("nothing was changed"))
+    }
+}

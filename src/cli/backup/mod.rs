@@ -1,0 +1,55 @@
+//! `klamm backup`: the restore points in the bucket of a cluster.
+
+pub mod access;
+mod actions;
+mod list;
+pub mod state;
+
+use clap::{Args, Subcommand};
+
+use super::connect::Connect;
+use super::error::Result;
+use super::output::Format;
+use super::runtime;
+
+#[derive(Args)]
+#[command(
+    after_help = "A restore point is one moment of the whole cluster: it has every transaction whole or not at all, and no group is ahead of its records. A cluster with remote.log.storage.url takes one every remote.copy.interval.ms. 'klamm topic restore' brings a topic back, and 'klamm cluster recover --from-bucket' a cluster.
+
+Examples:
+  klamm backup now
+  klamm backup list
+  klamm backup verify
+  klamm backup list --from-bucket s3://bucket/klamm    # without a running cluster"
+)]
+pub struct BackupArgs {
+    #[command(subcommand)]
+    command: BackupCommand,
+    #[command(flatten)]
+    format: Format,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Subcommand)]
+enum BackupCommand {
+    /// Take a restore point, and wait until it is in the bucket
+    Now(actions::Now),
+    /// List the restore points, and the deleted topics that can return
+    List(list::List),
+    /// Read and check everything that a restore needs
+    Verify(actions::Verify),
+    /// Delete all earlier restore points, with the deleted records and topics in them
+    Purge(actions::Purge),
+}
+
+pub fn run(args: BackupArgs) -> Result {
+    let client = args.connect.client();
+    let (client, format) = (&*client, args.format);
+    match args.command {
+        BackupCommand::Now(command) => runtime::run(command.run(client, format)),
+        BackupCommand::List(command) => runtime::run(command.run(client, format)),
+        BackupCommand::Verify(command) => runtime::run(command.run(client, format)),
+        BackupCommand::Purge(command) => runtime::run(command.run(client, format)),
+    }
+}
