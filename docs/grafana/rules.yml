@@ -215,7 +215,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "records on {{ $labels.instance }} have had no backup for {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }} has had no complete restore point for {{ $value | humanizeDuration }}"
           description: A restore would lose them, and tiered topics fill the disks. klamm cluster status says why.
 
       - alert: KlammBucketObjectLost
