@@ -74,7 +74,12 @@ def committer(node: Broker, stack: ExitStack) -> Callable[[], float]:
     def connect() -> tuple[Connection, bytes] | None:
         with Connection(node.port) as first:
             reader = first.ask(FIND_COORDINATOR, 1, name + b"\1")
-        (_, error), _, _, _ = reader.take(">ih"), reader.string(), reader.take(">i"), reader.string()
+        (_, error), _, _, _ = (
+            reader.take(">ih"),
+            reader.string(),
+            reader.take(">i"),
+            reader.string(),
+        )
         if error:
             return None
         coordinator = stack.enter_context(Connection(reader.take(">i")[0]))
@@ -146,13 +151,19 @@ def many_partitions(bench: Bench) -> Iterator[Row]:
             for _ in range(2):
                 connection.produce(request)
                 seconds = timed(lambda: bench.klamm(node, "backup", "now"))
-    yield at_most(f"`backup now` with new records in {count:,} partitions, slow store", seconds, 10, "s")
+    yield at_most(
+        f"`backup now` with new records in {count:,} partitions, slow store", seconds, 10, "s"
+    )
 
 
 def fetched_bytes(node: Broker) -> float:
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     lines = direct.open(f"http://{node.address}/metrics").read().decode().splitlines()
-    return next(float(it.split()[-1]) for it in lines if it.startswith("kafka_") and "remotefetchbytes" in it)
+    return next(
+        float(it.split()[-1])
+        for it in lines
+        if it.startswith("kafka_") and "remotefetchbytes" in it
+    )
 
 
 def manifest_bytes(bucket: Path, seen: set[str]) -> int:
@@ -187,15 +198,26 @@ def year(bench: Bench) -> Iterator[Row]:
                 before = fetched_bytes(node)
                 read(node, "t", [160], 161)
                 found.append((written / PERIOD, fetched_bytes(node) - before))
-    for at, what in enumerate(["manifests that an upload writes", "bytes that the read of an old record takes"]):
+    for at, what in enumerate(
+        ["manifests that an upload writes", "bytes that the read of an old record takes"]
+    ):
         week, whole = found[0][at], found[1][at]
         goal = {"goal": "≤ 2", "reached": verdict(whole <= 2 * week)}
-        yield Row(f"{what}, after {done:,} uploads", f"{whole:,.0f} B", f"{week:,.0f} B after {WEEK}", f"{whole / week:.2f}", **goal)
+        yield Row(
+            f"{what}, after {done:,} uploads",
+            f"{whole:,.0f} B",
+            f"{week:,.0f} B after {WEEK}",
+            f"{whole / week:.2f}",
+            **goal,
+        )
 
 
 def idle_partitions(bench: Bench) -> Iterator[Row]:
     count, seconds = bench.size(3000), bench.size(128)
-    with bench.directory() as bucket, bench.node({"remote.log.storage.url": f"file://{bucket}"}) as node:
+    with (
+        bench.directory() as bucket,
+        bench.node({"remote.log.storage.url": f"file://{bucket}"}) as node,
+    ):
         create(node, "t", count, {})
         with Connection(node.port) as connection:
             connection.produce(produce_request((("t", it) for it in range(count)), batch(1, 100)))

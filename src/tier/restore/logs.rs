@@ -182,6 +182,8 @@ impl Logs {
     /// Makes all logs durable. Returns the id of their directory.
     pub fn close(&self, broker_epoch: i64) -> Result<Uuid, RestoreError> {
         let logs = std::mem::take(&mut *self.written.lock());
+        // New logs count as incomplete until then, and their first elections as unclean.
+        self.manager.set_broker_epoch(broker_epoch);
         let is_clean = self
             .manager
             .shutdown(&logs, |log| log.lock().close(), Some(broker_epoch));

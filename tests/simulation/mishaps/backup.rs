@@ -11,7 +11,7 @@ use super::clients::groups::GROUP;
 use super::clients::transactions;
 use super::cluster::Cluster;
 use super::commands::succeeds;
-use super::history::{Event, Rehearsal};
+use super::history::{Event, Rehearsal, Restore, Time};
 use super::inspection::{self, Topics};
 use super::machine::data_dirs;
 use super::network::Network;
@@ -24,9 +24,20 @@ use klamm_tier::format::names::{Folder, Kind, Object};
 use klamm_tier::restore::{self, Target, Wish};
 use klamm_tier::store::Objects;
 
-fn objects_of(bucket: &Bucket) -> Objects {
+pub fn objects_of(bucket: &Bucket) -> Objects {
     let store = bucket.read_only("the restore").store(|| None);
     Objects::new(store, Arc::default())
+}
+
+/// [`restore::Plan::complete_ms`] as a time of the run.
+pub fn complete_time(cluster: &Cluster, plan: &restore::Plan) -> Time {
+    if !cluster.plan.has_right_clocks() {
+        return Time::ZERO;
+    }
+    // In this order, a pause between the two clocks gives an earlier time.
+    let now = cluster.operator.recorder.now();
+    let age_ms = Clock::system().wall_ms() - plan.complete_ms() + 2;
+    now.saturating_sub(Time::from_millis(age_ms.max(0) as u64))
 }
 
 /// What `--dry-run` finds, if the backup has all topics and objects.
@@ -45,7 +56,8 @@ async fn dry_run(cluster: &Cluster) -> Result<restore::Plan, String> {
 }
 
 /// The disk of node 1 after `klamm cluster recover --from-bucket`. The command itself would use the real disk.
-async fn restored_disk(cluster: &Cluster) -> Result<SimulatedDisk, String> {
+/// Also returns its [`complete_time`].
+async fn restored_disk(cluster: &Cluster) -> Result<(SimulatedDisk, Time), String> {
     let (plan, disk) = (dry_run(cluster).await?, SimulatedDisk::default());
     disk.set_now(Clock::system().wall_ms());
     let target = Target {
@@ -54,9 +66,11 @@ async fn restored_disk(cluster: &Cluster) -> Result<SimulatedDisk, String> {
         node_id: 1,
         now: Clock::system().wall_ms(),
     };
-    let objects = objects_of(&cluster.bucket);
+    let (objects, complete) = (objects_of(&cluster.bucket), complete_time(cluster, &plan));
     let written = restore::write(objects, Arc::new(plan), target, Arc::new(drop)).await;
-    written.map(|_| disk).map_err(|error| error.to_string())
+    written
+        .map(|_| (disk, complete))
+        .map_err(|error| error.to_string())
 }
 
 async fn await_backup(cluster: &Cluster) -> Result<(), String> {
@@ -70,7 +84,7 @@ pub async fn rehearse(original: &Cluster) -> Result<(), String> {
     let (begun, patience) = (original.operator.recorder.now(), original.patience.clone());
     // The original may delete what a slow restore still needs.
     let restoring = async || restored_disk(original).await;
-    let disk = patience.until("the backup is restored", restoring).await?;
+    let (disk, complete) = patience.until("the backup is restored", restoring).await?;
     let plan = Plan {
         nodes: 1,
         replicas: 1,
@@ -112,7 +126,11 @@ pub async fn rehearse(original: &Cluster) -> Result<(), String> {
         }
     }
     copy.machines[0].kill();
-    let rehearsal = Rehearsal { begun, readings };
+    let rehearsal = Rehearsal {
+        begun,
+        complete,
+        readings,
+    };
     original
         .operator
         .recorder
@@ -130,7 +148,10 @@ pub async fn replace_cluster(cluster: &mut Cluster) -> Result<(), String> {
         *machine = machine.replacement();
     }
     cluster.record(Event::Restored);
-    cluster.machines[0].disk = restored_disk(cluster).await?;
+    let (disk, complete) = restored_disk(cluster).await?;
+    let time = cluster.operator.recorder.now();
+    (cluster.operator.recorder.history().restores).push(Restore { time, complete });
+    cluster.machines[0].disk = disk;
     (cluster.machines[0].joins, cluster.plan.first_was_alone) = (false, true);
     cluster.start_all().await?;
     let patience = cluster.patience.clone();
@@ -200,12 +221,19 @@ fn check_tidy(cluster: &Cluster, plan: &restore::Plan) -> Result<(), String> {
         let uploads = registration.expect("it is planned").uploads();
         let uploads = uploads.map(|it| (**it).clone()).unwrap_or_default();
         let mut named = BTreeSet::new();
-        if let Some(summary) = &uploads.manifest {
-            let object = Object::new(summary.name, Kind::Manifest);
+        let manifest = uploads.manifest.iter();
+        let mut unread: Vec<Object> =
+            (manifest.map(|it| Object::new(it.name, Kind::Manifest))).collect();
+        while let Some(object) = unread.pop() {
             let bytes = objects.get(&partition.folder.path(object));
-            let bytes = bytes.ok_or(format!("{name} has no manifest"))?;
+            let bytes = bytes.ok_or(format!("{name} lacks {object}"))?;
             let manifest = Manifest::decode(bytes).map_err(|error| format!("{name}: {error}"))?;
-            named.extend(manifest.entries.iter().flat_map(|entry| entry.objects()));
+            for entry in manifest.entries {
+                match entry.page {
+                    Some(_) => unread.push(Object::new(entry.name, Kind::Page)),
+                    None => named.extend(entry.objects()),
+                }
+            }
             named.insert(object);
         }
         let folder = format!("{}/", partition.folder);

@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use super::plan::{Harm, Outage};
 use klamm_base::random::Random;
+use klamm_tier::format::names::SnapshotName;
 use klamm_tier::store::{Answer, Listed, Store, StoreError};
 
 const LATENCY: Duration = Duration::from_millis(2);
@@ -21,6 +22,8 @@ pub struct Bucket {
     contents: Arc<Mutex<Contents>>,
     /// Why its users must not change it.
     is_forbidden_for: Option<&'static str>,
+    /// One of the [`Self::moments`]. It answers at once.
+    is_past: bool,
 }
 
 #[derive(Default)]
@@ -30,6 +33,8 @@ struct Contents {
     late: Vec<Change>,
     /// The intact versions of objects.
     harmed: BTreeMap<String, Bytes>,
+    /// The intact objects just before each restore point, when the one before it had the most later uploads.
+    moments: Vec<BTreeMap<String, Bytes>>,
 }
 
 enum Change {
@@ -38,9 +43,21 @@ enum Change {
 }
 
 impl Contents {
+    fn intact(&self) -> BTreeMap<String, Bytes> {
+        let mut objects = self.objects.clone();
+        objects.extend(self.harmed.clone());
+        objects
+    }
+
     fn apply(&mut self, change: Change) {
         match change {
-            Change::Put(name, bytes) => drop(self.objects.insert(name, bytes)),
+            Change::Put(name, bytes) => {
+                let own = name.rsplit('/').next().and_then(SnapshotName::parse);
+                if own.is_some_and(|it| it.is_point()) {
+                    self.moments.push(self.intact());
+                }
+                self.objects.insert(name, bytes);
+            }
             Change::Delete(names) => {
                 for name in names {
                     self.objects.remove(&name);
@@ -55,8 +72,8 @@ impl Bucket {
     /// The same bucket, for a user whose every change is a violation.
     pub fn read_only(&self, user: &'static str) -> Self {
         Self {
-            contents: self.contents.clone(),
             is_forbidden_for: Some(user),
+            ..self.clone()
         }
     }
 
@@ -73,6 +90,21 @@ impl Bucket {
 
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
         self.contents.lock().objects.clone()
+    }
+
+    /// The bucket as it was with each of its restore points.
+    pub fn moments(&self) -> Vec<Self> {
+        let contents = self.contents.lock();
+        let all = contents.moments.iter().cloned().chain([contents.intact()]);
+        let copy = |objects| Self {
+            contents: Arc::new(Mutex::new(Contents {
+                objects,
+                ..Contents::default()
+            })),
+            is_past: true,
+            ..Self::default()
+        };
+        all.map(copy).collect()
     }
 
     /// Harms a few of the objects in a folder, if it has any.
@@ -120,6 +152,9 @@ fn failed<T>() -> Result<T, StoreError> {
 impl Access {
     /// Returns when the request reaches the bucket.
     async fn travel(&self) -> Result<Option<Outage>, StoreError> {
+        if self.bucket.is_past {
+            return Ok(None);
+        }
         let is_slow = (self.outage)() == Some(Outage::Slow);
         sleep(if is_slow { SLOW_LATENCY } else { LATENCY }).await;
         loop {

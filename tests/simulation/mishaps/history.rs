@@ -45,6 +45,9 @@ pub struct History {
     /// In the order of their times.
     pub uploads: Vec<Upload>,
     pub rehearsals: Vec<Rehearsal>,
+    /// One for each [`Event::Restored`].
+    pub restores: Vec<Restore>,
+    pub restore_points: Vec<RestorePoint>,
     /// The records in any object at the end of the run, if the bucket was read.
     pub in_bucket: Option<BTreeSet<RecordId>>,
     /// Of the producer of each partition, and of each transactional producer.
@@ -125,7 +128,30 @@ pub struct Upload {
 #[derive(Clone, Debug)]
 pub struct Rehearsal {
     pub begun: Time,
+    /// As in [`Restore`].
+    pub complete: Time,
     pub readings: Vec<Reading>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Restore {
+    pub time: Time,
+    /// The restore says that it has all that was acknowledged before this time.
+    pub complete: Time,
+}
+
+/// What a restore would have returned at some time of the run.
+#[derive(Clone, Debug)]
+pub struct RestorePoint {
+    pub name: String,
+    pub is_partial: bool,
+    /// As in [`Restore`].
+    pub complete: Time,
+    /// What a consumer at `read_committed` gets of the topics that keep all records.
+    pub committed: BTreeSet<RecordId>,
+    /// Of groups, or -1. A restore lowers them to `input_end`.
+    pub offsets: Vec<(Register, Offset)>,
+    pub input_end: Offset,
 }
 
 /// A link, up to its promotion or the end of the run. The history of its target continues the lists of

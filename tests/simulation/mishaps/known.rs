@@ -20,6 +20,7 @@ const WRONG_OUTCOME: Expected = Expected(&[
     "record * is missing at * (read_committed)",
     "ledger-*: a consumer skipped record",
 ]);
+const TORN: Expected = Expected(&["transaction * is torn"]);
 const NO_CONFIG_CHANGES: Expected = Expected(&["Serve: *all clients are served: Settings"]);
 
 /// A bug that stops the cluster names the expectation that fails, and what is stuck.
@@ -377,6 +378,12 @@ fn plans_with_bucket() -> Vec<(Bug, Expected, Plan)> {
     use Workload::*;
     let alone = |workloads: &[Workload], steps: &[Step]| plan(1, Flush::Auto, workloads, &[steps]);
     let transactions = alone(&[Tiering, Transactions, Bursts], &[Wait(2000)]);
+    let transfers = plan(
+        3,
+        Flush::Auto,
+        &[Backup, Transactions, Bursts],
+        &[&[Wait(4000)]],
+    );
     vec![
         (
             Bug::DeletionBeforeCommit,
@@ -395,6 +402,13 @@ fn plans_with_bucket() -> Vec<(Bug, Expected, Plan)> {
             Bug::MissingAbortedTransaction,
             ABORTED_IS_READ,
             transactions,
+        ),
+        (Bug::CommitsNotHeld, TORN, transfers.clone()),
+        (Bug::LaterCommitsKept, TORN, transfers),
+        (
+            Bug::GarbageOfRestorePoints,
+            Expected(&["a restore at * which is missing"]),
+            alone(&[Backup, Deletions], &[Wait(3000)]),
         ),
         (
             Bug::FollowerWithoutProducers,

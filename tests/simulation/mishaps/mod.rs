@@ -38,6 +38,7 @@ mod pair;
 mod patience;
 mod plan;
 mod process;
+mod restore_points;
 mod run;
 mod site;
 mod trial;

@@ -109,6 +109,10 @@ impl Plan {
         self.has(Workload::Backup) || self.has(Workload::Tiering)
     }
 
+    pub fn has_right_clocks(&self) -> bool {
+        !self.steps.iter().any(|it| matches!(it, Step::SetClock(..)))
+    }
+
     /// The topics that the clients write to.
     pub fn topics(&self) -> Vec<Topic> {
         let of_workload = |workload: &Workload| match workload {

@@ -16,6 +16,7 @@ use super::network::Network;
 use super::pair::Pair;
 use super::patience::Patience;
 use super::plan::{Plan, Side, Step};
+use super::restore_points;
 use super::site::Site;
 
 /// Returns the violations. `limit` is the time that a cluster has for each expectation, and
@@ -63,6 +64,7 @@ async fn run_alone(site: &mut Site, steps: &[Step]) -> Result<(), String> {
     site.inspect(Topics::Ordinary).await?;
     if site.cluster.plan.has_bucket() {
         inspect_bucket(&site.cluster).await?;
+        restore_points::inspect(&site.cluster).await?;
     }
     Ok(())
 }

@@ -79,6 +79,7 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
     let mut workloads: Vec<Workload> = workloads.collect();
     if has_bucket(seed) {
         workloads.push(random.pick(&[Workload::Backup, Workload::Tiering, Workload::Tiering]));
+        workloads.push(Workload::Application);
     }
     if is_about_network(seed) {
         workloads.retain(|it| *it != Workload::Transactions);

@@ -4,8 +4,14 @@ use std::collections::BTreeMap;
 
 use super::Judge;
 use super::table::Row;
-use crate::mishaps::history::{Event, History, RecordId, Span, Time};
+use crate::mishaps::history::{
+    Event, History, Outcome, RecordId, Register, Restore, RestorePoint, Span, Time,
+};
 use crate::mishaps::plan::Topic;
+use crate::mishaps::restore_points::LASTING;
+
+/// The records of each transaction, and those without one.
+type Transfers = BTreeMap<Option<usize>, Vec<RecordId>>;
 
 impl Judge<'_> {
     /// The records that were seen to be uploaded, and when that was first known.
@@ -53,6 +59,84 @@ impl Judge<'_> {
         events
     }
 
+    /// A restore aborts what was committed after its restore point.
+    pub(super) fn may_be_undone(&self, transaction: usize) -> bool {
+        let begun = self.history.transactions[transaction].span.from;
+        let mut restores = self.history.restores.iter();
+        restores.any(|it| begun < it.time && self.commits[transaction] >= Some(it.complete))
+    }
+
+    pub(super) fn restore_points(&mut self) {
+        let history = self.history;
+        // The records that the cluster itself has kept, by their transactions.
+        let mut transfers = Transfers::new();
+        for (id, write) in history.writes.iter().enumerate() {
+            let is_kept = !Row::of_records(self.plan).may_lose(write.span, &history.events);
+            if LASTING.contains(&write.partition.0) && write.offset.is_some() && is_kept {
+                transfers.entry(write.transaction).or_default().push(id);
+            }
+        }
+        transfers.retain(|transaction, _| self.is_committed(*transaction).is_some());
+        for point in &history.restore_points {
+            let found = (self.unbalanced(point, &transfers))
+                .or_else(|| self.group_ahead(point, &transfers));
+            let found = found.map(|what| format!("{}: {what}", point.name));
+            self.violations.extend(found);
+        }
+    }
+
+    /// A transfer has all its records or none. It has all if it was acknowledged in time.
+    fn unbalanced(&self, point: &RestorePoint, transfers: &Transfers) -> Option<String> {
+        let has = |id: &&RecordId| point.committed.contains(id);
+        transfers.iter().find_map(|(transaction, ids)| {
+            let Some(n) = *transaction else {
+                let is_due =
+                    |id: &&RecordId| self.history.writes[**id].span.until < Some(point.complete);
+                let id = ids.iter().filter(is_due).find(|id| !has(id))?;
+                return Some(format!(
+                    "record {id} is missing, although it was acknowledged before"
+                ));
+            };
+            let is_aborted = self.history.transactions[n].outcome == Outcome::Aborted;
+            let is_due = self.commits[n].is_some_and(|at| at < point.complete);
+            match (ids.iter().find(has), ids.iter().find(|id| !has(id))) {
+                (Some(id), _) if is_aborted => Some(format!("aborted record {id} is committed")),
+                (Some(id), Some(other)) => Some(format!(
+                    "transaction {n} is torn: it has record {id} without {other}"
+                )),
+                (None, Some(_)) if is_due => Some(format!(
+                    "transaction {n} is missing, although it was committed before"
+                )),
+                _ => None,
+            }
+        })
+    }
+
+    /// A group is not ahead of its output, and its offset belongs to its transaction.
+    fn group_ahead(&self, point: &RestorePoint, transfers: &Transfers) -> Option<String> {
+        let history = self.history;
+        point.offsets.iter().find_map(|&(register, offset)| {
+            if register == Register::ProcessedOffset {
+                let kept = transfers.get(&None).filter(|_| !point.is_partial)?;
+                let mut outputs = history.outputs.iter();
+                let (_, id) = outputs.find(|(input, id)| {
+                    *input < offset && kept.contains(id) && !point.committed.contains(id)
+                })?;
+                return Some(format!("{register:?} is {offset}, without its output {id}"));
+            }
+            let mut updates = history.updates.iter().filter(|it| it.register == register);
+            updates.find_map(|update| {
+                let id = transfers.get(&update.transaction)?.first()?;
+                let is_wrong = match point.committed.contains(id) {
+                    true => offset < update.value.min(point.input_end),
+                    false => offset == update.value && offset < point.input_end,
+                };
+                let n = update.value;
+                is_wrong.then(|| format!("transaction {n} is torn: {register:?} is {offset}"))
+            })
+        })
+    }
+
     /// Even if the metadata went back, because they may be the only copy.
     pub(super) fn objects_stay(&mut self) {
         let Some(in_bucket) = &self.history.in_bucket else {
@@ -77,6 +161,10 @@ impl Judge<'_> {
             };
             history.uploads.retain(|it| it.answered < rehearsal.begun);
             history.events.push((Time::MAX, Event::Restored));
+            history.restores.push(Restore {
+                time: Time::MAX,
+                complete: rehearsal.complete,
+            });
             let mut judge = Judge::new(self.plan, &history);
             judge.commits = self.commits.clone();
             for reading in &history.readings {

@@ -33,6 +33,7 @@ pub fn judge(plan: &Plan, history: &History) -> Vec<String> {
     judge.consumed();
     judge.objects_stay();
     judge.rehearsals();
+    judge.restore_points();
     judge.fetches();
     for lookup in &history.lookups {
         judge.lookup(lookup);
@@ -118,7 +119,9 @@ impl<'a> Judge<'a> {
 
     /// The same, but an upload also has the outcomes of its records.
     fn is_record_committed(&self, id: RecordId) -> Option<bool> {
-        self.is_committed_despite(self.history.writes[id].transaction, &self.events_for(id))
+        let transaction = self.history.writes[id].transaction;
+        let is_committed = self.is_committed_despite(transaction, &self.events_for(id));
+        is_committed.filter(|_| !transaction.is_some_and(|n| self.may_be_undone(n)))
     }
 
     fn is_committed_despite(
