@@ -183,7 +183,10 @@ fn the_encoding_of_restore_points_stays() {
     let manifest = with_origin(manifest(&[0, 10]));
     assert_eq!(
         [hex(&saved.encode()), hex(&manifest.encode())],
-        ["SAVED", "MANIFEST"]
+        [
+            "02120106120102040000000000000abc08124607010c04",
+            "4b4c4d46010014010000000102040000000000000abc0014010a00140000001401630afa782214"
+        ]
     );
     assert_eq!(Saved::decode(&saved.encode()), Ok(saved));
     assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest));

@@ -49,14 +49,22 @@ pub fn adopt(
     (is_whole && kept.end >= committed_end && !kept.entries.is_empty()).then_some(kept)
 }
 
-/// The manifest of `summary`, from the entries in all indexes; `None` if one is missing.
-pub fn rebuild(summary: &ManifestSummary, found: &[Entry]) -> Option<Manifest> {
+/// The manifest of `summary`, from the entries in all indexes; `None` if one is missing or in doubt.
+///
+/// Objects below the sequence `held_below` may be of another history, with other records at the same offsets.
+pub fn rebuild(summary: &ManifestSummary, found: &[Entry], held_below: i64) -> Option<Manifest> {
     let (mut entries, mut end) = (Vec::new(), summary.end);
     while end > summary.start {
         let candidates = found
             .iter()
             .filter(|entry| (entry.start + 1..=entry.end).contains(&end));
         let best = candidates.max_by_key(|entry| (entry.end == end, entry.name))?;
+        let contents = |it: &Entry| (it.start, it.end, it.bytes, it.max_timestamp);
+        let is_rival =
+            |it: &Entry| it.start < end && best.start < it.end && contents(it) != contents(best);
+        if best.name.sequence < held_below && found.iter().any(is_rival) {
+            return None;
+        }
         entries.push(Entry {
             end,
             ..best.clone()
@@ -77,6 +85,5 @@ pub fn rebuild(summary: &ManifestSummary, found: &[Entry]) -> Option<Manifest> {
         commits_to: summary.end + 1,
         origin: None,
     };
-    // Objects that are held may have other records with the same offsets.
     (manifest.summary(summary.name) == *summary).then_some(manifest)
 }

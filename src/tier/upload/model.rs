@@ -291,6 +291,7 @@ impl Model {
                 let summary = self.own.uploads.as_ref().and_then(|it| it.manifest.clone());
                 let lost = summary.map(|it| Object::new(it.name, Kind::Manifest));
                 self.bucket.retain(|object, _| Some(*object) != lost);
+                self.own.is_reviewed = false;
                 self.points.retain(|it| {
                     it.uploads.as_ref().map(|it| &it.manifest)
                         != self.own.uploads.as_ref().map(|it| &it.manifest)
@@ -322,13 +323,14 @@ impl Model {
                 missing += usize::from(entry.end > cluster.deleted_before);
                 continue;
             };
-            let own = cluster
-                .records
-                .get(entry.start as usize..entry.end as usize);
-            if own.is_none_or(|own| !ids.starts_with(own)) {
+            let first = entry.start.max(cluster.deleted_before);
+            let uploaded = |offset: Offset| ids.get((offset - entry.start) as usize);
+            let is_other =
+                |offset: &Offset| cluster.records.get(*offset as usize) != uploaded(*offset);
+            if let Some(offset) = (first..entry.end).find(is_other) {
                 return Err(format!(
-                    "offset {} has the records of another history",
-                    entry.start
+                    "offset {offset} has the record of another history, in {entry:?} of {:?}",
+                    cluster.uploads
                 ));
             }
         }

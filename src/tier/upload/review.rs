@@ -93,7 +93,11 @@ pub fn review(facts: &Facts<'_>) -> Review {
     if state.config.drops_uploads {
         return review;
     }
-    let rebuilt = lost.and_then(|summary| history::rebuild(summary, facts.indexed));
+    let held_below = state
+        .uploads
+        .as_ref()
+        .map_or(0, |it| it.hold.below_sequence);
+    let rebuilt = lost.and_then(|summary| history::rebuild(summary, facts.indexed, held_below));
     if adopts {
         adopt_later(facts, facts.committed.or(rebuilt.as_ref()), &mut review);
     }

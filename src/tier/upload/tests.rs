@@ -185,12 +185,20 @@ fn later_uploads_count_as_far_as_the_log_has_not_reused_their_offsets() {
 fn a_lost_manifest_is_made_only_of_its_own_entries() {
     let lost = manifest(&[0, 10, 20, 30]);
     let summary = lost.summary(name(9));
-    let rebuilt = rebuild(&summary, &lost.entries).unwrap();
+    let rebuilt = rebuild(&summary, &lost.entries, 0).unwrap();
     assert!(rebuilt.entries == lost.entries && rebuilt.has_commit_from(30));
-    assert_eq!(rebuild(&summary, &lost.entries[1..]), None);
+    assert_eq!(rebuild(&summary, &lost.entries[1..], 0), None);
     let mut other = lost.entries.clone();
     other[1].bytes += 1;
-    assert_eq!(rebuild(&summary, &other), None);
+    assert_eq!(rebuild(&summary, &other, 0), None);
+    // Another history has records of the same size at these offsets.
+    let mut both = lost.entries.clone();
+    both.push(crate::format::manifest::Entry {
+        name: name(5),
+        max_timestamp: 1,
+        ..both[1].clone()
+    });
+    assert_eq!(rebuild(&summary, &both, 6), None);
 }
 
 #[test]
