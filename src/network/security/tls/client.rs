@@ -106,6 +106,11 @@ impl TlsClient {
         })
     }
 
+    /// For a library that makes the handshake itself.
+    pub fn rustls_config(&self) -> ClientConfig {
+        ClientConfig::clone(&self.config)
+    }
+
     /// Makes the handshake. An error is a reason for the user.
     pub async fn connect(
         &self,
