@@ -1,5 +1,5 @@
 //! The four requests of S3, on loopback. A test can count them, hold them back, or replace their answers.
-//! It checks no signature.
+//! It checks no signature, so it also serves as the XML API of Google.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 pub const ACCESS_KEY: &str = "THEACCESSKEYOFTHETEST";
 pub const SECRET_KEY: &str = "the-secret-key-of-the-test";
@@ -19,13 +20,41 @@ pub struct Mock {
     shared: Arc<(Mutex<State>, Condvar)>,
 }
 
+pub struct Request {
+    /// The method and the path.
+    pub line: String,
+    headers: Vec<String>,
+    pub body: Vec<u8>,
+}
+
+impl Request {
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers
+            .iter()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    }
+}
+
+/// What happens in place of the usual answer.
+pub enum Fault {
+    /// The status, further headers, and the body.
+    Answer(u16, String, String),
+    /// The connection ends after half of the body.
+    Cut,
+}
+
+pub type Rule = Box<dyn FnMut(&Request) -> Option<Fault> + Send>;
+
 #[derive(Default)]
 pub struct State {
-    objects: BTreeMap<String, Vec<u8>>,
+    pub objects: BTreeMap<String, Vec<u8>>,
     /// The method and the path of each request, also of those that wait.
     pub requests: Vec<String>,
     /// The status and the body of all answers.
     pub error: Option<(u16, String)>,
+    pub rule: Option<Rule>,
+    /// The most objects in a page of a listing.
+    pub page: Option<usize>,
     pub latency: Duration,
     is_held: bool,
     is_stopped: bool,
@@ -43,6 +72,10 @@ pub fn settings(address: SocketAddr, secret: &str) -> Vec<String> {
 
 impl Mock {
     pub fn start() -> Self {
+        Self::with_tls(None)
+    }
+
+    pub fn with_tls(tls: Option<Arc<ServerConfig>>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mock = Self {
             address: listener.local_addr().unwrap(),
@@ -52,11 +85,26 @@ impl Mock {
         thread::spawn(move || {
             let runs = |_: &io::Result<TcpStream>| !shared.0.lock().is_stopped;
             for stream in listener.incoming().take_while(runs).flatten() {
-                let shared = shared.clone();
-                thread::spawn(move || serve(stream, &shared));
+                let (shared, tls) = (shared.clone(), tls.clone());
+                let _ = stream.set_nodelay(true);
+                thread::spawn(move || match tls {
+                    Some(tls) => serve(
+                        StreamOwned::new(ServerConnection::new(tls).unwrap(), stream),
+                        &shared,
+                    ),
+                    None => serve(stream, &shared),
+                });
             }
         });
         mock
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    pub fn set_rule(&self, rule: impl FnMut(&Request) -> Option<Fault> + Send + 'static) {
+        self.state().rule = Some(Box::new(rule));
     }
 
     pub fn settings(&self) -> Vec<String> {
@@ -88,22 +136,35 @@ impl Drop for Mock {
     }
 }
 
-fn serve(stream: TcpStream, (state, released): &(Mutex<State>, Condvar)) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    let mut reader = BufReader::new(&stream);
+fn serve(stream: impl Read + Write, (state, released): &(Mutex<State>, Condvar)) -> io::Result<()> {
+    let mut reader = BufReader::new(stream);
     loop {
         let lines = reader.by_ref().lines().map_while(Result::ok);
-        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-        let Some((request, _)) = head.first().and_then(|line| line.rsplit_once(' ')) else {
+        let headers: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        let Some((line, _)) = headers.first().and_then(|line| line.rsplit_once(' ')) else {
             return Ok(());
         };
-        let header = |name: &str| head.iter().find_map(|line| line.strip_prefix(name));
-        let mut body = vec![0; header("content-length: ").map_or(0, |it| it.parse().unwrap())];
-        reader.read_exact(&mut body)?;
+        let mut request = Request {
+            line: decoded(line),
+            headers,
+            body: Vec::new(),
+        };
+        request.body = vec![
+            0;
+            request
+                .header("content-length")
+                .map_or(0, |it| it.parse().unwrap())
+        ];
+        reader.read_exact(&mut request.body)?;
         let mut state = state.lock();
-        state.requests.push(request.to_owned());
+        state.requests.push(request.line.clone());
         released.wait_while(&mut state, |it| it.is_held);
-        let (status, more, body) = state.answer(request, header("range: bytes="), body);
+        let fault = state.rule.as_mut().and_then(|rule| rule(&request));
+        let is_cut = matches!(fault, Some(Fault::Cut));
+        let (status, more, body) = match fault {
+            Some(Fault::Answer(status, more, body)) => (status, more, body.into_bytes()),
+            _ => state.answer(request),
+        };
         let latency = state.latency;
         drop(state);
         thread::sleep(latency);
@@ -111,37 +172,55 @@ fn serve(stream: TcpStream, (state, released): &(Mutex<State>, Condvar)) -> io::
             "HTTP/1.1 {status} -\r\netag: \"0\"\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n{more}content-length: {}\r\n\r\n",
             body.len()
         );
-        (&stream).write_all(&[head.as_bytes(), &body].concat())?;
+        let sent = if is_cut { body.len() / 2 } else { body.len() };
+        reader
+            .get_mut()
+            .write_all(&[head.as_bytes(), &body[..sent]].concat())?;
+        if is_cut {
+            return Ok(());
+        }
     }
+}
+
+fn decoded(line: &str) -> String {
+    let mut parts = line.split('%');
+    let mut plain = parts.next().unwrap().to_owned();
+    for part in parts {
+        plain.push(u8::from_str_radix(&part[..2], 16).unwrap().into());
+        plain += &part[2..];
+    }
+    plain
 }
 
 impl State {
     /// The status, further headers, and the body.
-    fn answer(
-        &mut self,
-        request: &str,
-        range: Option<&str>,
-        body: Vec<u8>,
-    ) -> (u16, String, Vec<u8>) {
+    fn answer(&mut self, request: Request) -> (u16, String, Vec<u8>) {
         let plain = |status: u16, body: String| (status, String::new(), body.into_bytes());
         if let Some((status, body)) = self.error.clone() {
             return plain(status, body);
         }
-        let (method, target) = request.split_once(" /bucket").unwrap();
+        let (method, target) = request.line.split_once(" /bucket").unwrap();
         let name = target.trim_start_matches('/');
         if method == "PUT" {
-            self.objects.insert(name.to_owned(), body);
+            self.objects.insert(name.to_owned(), request.body);
             return plain(200, String::new());
         }
         if method == "POST" {
-            return plain(200, self.delete(&String::from_utf8(body).unwrap()));
+            return plain(200, self.delete(&String::from_utf8(request.body).unwrap()));
         }
-        if let Some((_, prefix)) = target.split_once("prefix=") {
-            return plain(200, self.list(&prefix.replace("%2F", "/")));
+        if let Some((_, query)) = target.split_once('?') {
+            return plain(200, self.list(query));
         }
         let Some(object) = self.objects.get(name) else {
             return plain(404, "<Error><Code>NoSuchKey</Code></Error>".into());
         };
+        if method == "DELETE" {
+            self.objects.remove(name);
+            return plain(204, String::new());
+        }
+        let range = request
+            .header("range")
+            .and_then(|it| it.strip_prefix("bytes="));
         let Some((first, last)) = range.and_then(|it| it.split_once('-')) else {
             return (200, String::new(), object.clone());
         };
@@ -150,21 +229,31 @@ impl State {
         (206, header, object[first..=last].to_vec())
     }
 
-    fn list(&self, prefix: &str) -> String {
+    fn list(&self, query: &str) -> String {
+        let value = |name: &str| {
+            query
+                .split('&')
+                .find_map(|it| it.strip_prefix(name))
+                .unwrap_or_default()
+        };
         let found = self
             .objects
-            .iter()
-            .filter(|(name, _)| name.starts_with(prefix));
-        let found = found.map(|(name, bytes)| {
+            .range(value("continuation-token=").to_owned()..);
+        let mut found = found.filter(|(name, _)| name.starts_with(value("prefix=")));
+        let page = found.by_ref().take(self.page.unwrap_or(usize::MAX));
+        let page = page.map(|(name, bytes)| {
             format!(
                 "<Contents><Key>{name}</Key><Size>{}</Size><LastModified>{TIME}</LastModified></Contents>",
                 bytes.len()
             )
         });
-        format!(
-            "<ListBucketResult>{}</ListBucketResult>",
-            found.collect::<String>()
-        )
+        let mut listing: String = page.collect();
+        if let Some((next, _)) = found.next() {
+            listing += &format!(
+                "<IsTruncated>true</IsTruncated><NextContinuationToken>{next}</NextContinuationToken>"
+            );
+        }
+        format!("<ListBucketResult>{listing}</ListBucketResult>")
     }
 
     fn delete(&mut self, request: &str) -> String {

@@ -11,6 +11,7 @@ mod real_server;
 mod replicas;
 mod restore;
 mod retention;
+mod stores;
 mod trust;
 
 use std::collections::BTreeSet;

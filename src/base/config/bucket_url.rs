@@ -6,17 +6,46 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BucketUrl {
     /// `prefix` has no slash at either end, and may be empty.
-    S3 {
+    Cloud {
+        provider: Provider,
         bucket: String,
         prefix: String,
     },
     Directory(PathBuf),
 }
 
-const NO_CREDENTIALS: &str = "it must have no user, password or options; use rsm.config.access.key.id and rsm.config.secret.access.key";
+/// The interface of a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Provider {
+    S3,
+    Azure,
+    Google,
+}
+
+impl Provider {
+    fn scheme(self) -> &'static str {
+        match self {
+            Self::S3 => "s3",
+            Self::Azure => "az",
+            Self::Google => "gs",
+        }
+    }
+
+    /// The configs with its credentials, as part of a sentence.
+    pub fn credential_configs(self) -> &'static str {
+        match self {
+            Self::S3 => "rsm.config.access.key.id and rsm.config.secret.access.key",
+            Self::Azure => "rsm.config.azure.account.key or rsm.config.azure.sas.token",
+            Self::Google => "rsm.config.gcs.credentials.path or rsm.config.gcs.credentials.json",
+        }
+    }
+}
+
+const NO_CREDENTIALS: &str = "it must have no user, password or options";
 
 impl BucketUrl {
-    pub(super) const FORM: &str = "s3://BUCKET/PREFIX or file:///PATH";
+    pub(super) const FORM: &str =
+        "s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, gs://BUCKET/PREFIX or file:///PATH";
 
     pub(super) fn check(text: &str) -> Result<(), String> {
         Self::parse(text).map(drop)
@@ -26,7 +55,9 @@ impl BucketUrl {
         let expected = || format!("expected {}", Self::FORM);
         let (scheme, rest) = text.split_once("://").ok_or_else(expected)?;
         match &*scheme.to_ascii_lowercase() {
-            "s3" => Self::of_s3(rest),
+            "s3" => Self::of_cloud(Provider::S3, rest),
+            "az" => Self::of_cloud(Provider::Azure, rest),
+            "gs" => Self::of_cloud(Provider::Google, rest),
             "file" if rest.starts_with('/') => {
                 Ok(Self::Directory(PathBuf::from(rest).components().collect()))
             }
@@ -39,17 +70,26 @@ impl BucketUrl {
         }
     }
 
-    fn of_s3(rest: &str) -> Result<Self, String> {
+    fn of_cloud(provider: Provider, rest: &str) -> Result<Self, String> {
         if rest.contains(['@', '?']) {
-            return Err(NO_CREDENTIALS.into());
+            return Err(format!(
+                "{NO_CREDENTIALS}; use {}",
+                provider.credential_configs()
+            ));
         }
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let is_name = |name: &str| {
             let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.=".contains(c);
             !matches!(name, "" | "." | "..") && name.chars().all(is_plain)
         };
+        if provider == Provider::Azure && (!is_name(bucket) || bucket.contains('.')) {
+            return Err("az:// must be followed by the name of a container; the storage account belongs into rsm.config.azure.account.name".into());
+        }
         if !is_name(bucket) {
-            return Err("s3:// must be followed by the name of a bucket; the address of the store belongs into rsm.config.endpoint".into());
+            return Err(format!(
+                "{}:// must be followed by the name of a bucket; the address of the store belongs into rsm.config.endpoint",
+                provider.scheme()
+            ));
         }
         let prefix = prefix.trim_end_matches('/');
         if !prefix.is_empty() && !prefix.split('/').all(is_name) {
@@ -57,7 +97,8 @@ impl BucketUrl {
                 "the parts of the prefix may contain only ASCII letters, digits and - _ . =".into(),
             );
         }
-        Ok(Self::S3 {
+        Ok(Self::Cloud {
+            provider,
             bucket: bucket.into(),
             prefix: prefix.into(),
         })
@@ -67,8 +108,14 @@ impl BucketUrl {
 impl fmt::Display for BucketUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::S3 { bucket, prefix } if prefix.is_empty() => write!(f, "s3://{bucket}"),
-            Self::S3 { bucket, prefix } => write!(f, "s3://{bucket}/{prefix}"),
+            Self::Cloud {
+                provider,
+                bucket,
+                prefix,
+            } => {
+                let slash = if prefix.is_empty() { "" } else { "/" };
+                write!(f, "{}://{bucket}{slash}{prefix}", provider.scheme())
+            }
             Self::Directory(path) => write!(f, "file://{}", path.display()),
         }
     }
@@ -79,7 +126,10 @@ pub fn check_endpoint(text: &str) -> Result<(), String> {
     let rest = rest.or_else(|| text.strip_prefix("http://"));
     let rest = rest.ok_or("it must begin with http:// or https://")?;
     if rest.contains(['@', '?']) {
-        return Err(NO_CREDENTIALS.into());
+        return Err(format!(
+            "{NO_CREDENTIALS}; use {}, or the configs for Azure or Google",
+            Provider::S3.credential_configs()
+        ));
     }
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/[]".contains(c);
     let authority = rest.split('/').next().unwrap_or_default();
@@ -87,6 +137,15 @@ pub fn check_endpoint(text: &str) -> Result<(), String> {
     let has_valid_port = port.is_none_or(|port| port.ends_with(']') || port.parse::<u16>().is_ok());
     if authority.is_empty() || !rest.chars().all(is_plain) || !has_valid_port {
         return Err("expected a host name or address, and possibly a port".into());
+    }
+    Ok(())
+}
+
+/// The name becomes part of a host name.
+pub fn check_azure_account(text: &str) -> Result<(), String> {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    if !(3..=24).contains(&text.len()) || !text.chars().all(is_plain) {
+        return Err("expected 3 to 24 lower-case letters and digits".into());
     }
     Ok(())
 }
@@ -101,6 +160,8 @@ mod tests {
             ("s3://b", "s3://b"),
             ("S3://b/", "s3://b"),
             ("s3://b/p/q/", "s3://b/p/q"),
+            ("AZ://c/p/", "az://c/p"),
+            ("gs://b.example.com/", "gs://b.example.com"),
             ("file:///mnt//a b/", "file:///mnt/a b"),
         ] {
             assert_eq!(BucketUrl::parse(text).unwrap().to_string(), plain);
@@ -111,7 +172,10 @@ mod tests {
     fn wrong_urls_name_their_cause() {
         for (text, cause) in [
             ("bucket/klamm", "expected s3://"),
-            ("gs://bucket", "expected s3://"),
+            ("ftp://bucket", "expected s3://"),
+            ("az://a.blob.core.windows.net/c", "azure.account.name"),
+            ("az://c/p?sig=secret", "azure.sas.token"),
+            ("gs://", "gs:// must be followed"),
             ("https://s3.example.com/b", "rsm.config.endpoint"),
             ("s3://host:9000/b", "rsm.config.endpoint"),
             ("s3://key:secret@b", "no user"),
@@ -133,5 +197,6 @@ mod tests {
             assert!(check_endpoint(wrong).is_err(), "{wrong}");
         }
         assert_eq!(check_endpoint("http://[::1]:9000/"), Ok(()));
+        assert!(check_azure_account("example.com/").is_err());
     }
 }

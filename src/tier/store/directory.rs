@@ -12,13 +12,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Answer, Listed, Store, StoreError, Threads};
+use super::threads::Threads;
+use super::{Answer, Failure, Listed, Page, Progress, Store};
 use crate::format::names::{OWNERS, UNFINISHED};
 use crate::yielding::{PIECE_BYTES, Yielding};
 
 /// Other users of the machine must not read records and credentials. The group may, as the umask allows.
 const DIRECTORY_MODE: u32 = 0o770;
 const FILE_MODE: u32 = 0o660;
+/// A read reports its progress after this many bytes.
+const READ_BYTES: u64 = 1 << 20;
 
 pub(super) struct Directory {
     root: Arc<Path>,
@@ -35,38 +38,50 @@ impl Directory {
 }
 
 impl Store for Directory {
-    fn put(&self, name: String, bytes: Bytes) -> Answer<()> {
+    fn put(&self, name: String, bytes: Bytes, progress: Progress) -> Answer<()> {
         let root = self.root.clone();
         self.threads.run_blocking(move || {
             check_mounted(&root, &name)?;
             let path = root.join(name);
-            write(&path, &bytes).map_err(failed("write", &path))
+            write(&path, &bytes, &progress).map_err(failed("write", &path))
         })
     }
 
-    fn get(&self, name: String, range: Option<Range<u64>>) -> Answer<Bytes> {
+    fn get(&self, name: String, range: Option<Range<u64>>, progress: Progress) -> Answer<Bytes> {
         let root = self.root.clone();
         self.threads.run_blocking(move || {
             let path = root.join(&name);
-            match read(&path, range) {
+            match read(&path, range, &progress) {
                 Err(error) if error.kind() == ErrorKind::NotFound => {
-                    check_mounted(&root, &name).and(Err(StoreError::Missing))
+                    check_mounted(&root, &name).and(Err(Failure::Missing))
                 }
                 read => read.map_err(failed("read", &path)),
             }
         })
     }
 
-    fn list(&self, folder: String) -> Answer<Vec<Listed>> {
+    /// The only page has up to `limit` objects.
+    fn list(
+        &self,
+        folder: String,
+        _: Option<String>,
+        limit: usize,
+        progress: Progress,
+    ) -> Answer<Page> {
         let root = self.root.clone();
         self.threads.run_blocking(move || {
-            let (path, mut listed) = (root.join(&folder), Vec::new());
-            list(&path, "", &mut listed).map_err(failed("list", &path))?;
-            check_mounted(&root, &folder).map(|()| listed)
+            let path = root.join(&folder);
+            let mut objects = Vec::new();
+            list(&path, "", limit, &mut objects, &progress).map_err(failed("list", &path))?;
+            check_mounted(&root, &folder)?;
+            Ok(Page {
+                objects,
+                next: None,
+            })
         })
     }
 
-    fn delete(&self, names: Vec<String>) -> Answer<()> {
+    fn delete(&self, names: Vec<String>, progress: Progress) -> Answer<()> {
         let root = self.root.clone();
         self.threads.run_blocking(move || {
             for name in names {
@@ -77,20 +92,21 @@ impl Store for Directory {
                     }
                     _ => remove_empty_folders(&root, &name),
                 }
+                progress.received(0);
             }
             Ok(())
         })
     }
 }
 
-fn check_mounted(root: &Path, name: &str) -> Result<(), StoreError> {
+fn check_mounted(root: &Path, name: &str) -> Result<(), Failure> {
     let needed = if name.split('/').next() == Some(OWNERS) {
         root.parent().unwrap_or(root).to_owned()
     } else {
         root.join(OWNERS)
     };
     match fs::metadata(&needed) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Err(StoreError::Failed(format!(
+        Err(error) if error.kind() == ErrorKind::NotFound => Err(Failure::Lasting(format!(
             "{} does not exist; check the path, and that its file system is mounted",
             needed.display()
         ))),
@@ -98,11 +114,20 @@ fn check_mounted(root: &Path, name: &str) -> Result<(), StoreError> {
     }
 }
 
-fn failed(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
-    move |error| StoreError::Failed(format!("cannot {verb} {}: {error}", path.display()))
+fn failed(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
+    move |error| {
+        let why = format!("cannot {verb} {}: {error}", path.display());
+        match error.kind() {
+            // An earlier attempt is still writing, or a shared file system has paused.
+            ErrorKind::AlreadyExists | ErrorKind::TimedOut | ErrorKind::StaleNetworkFileHandle => {
+                Failure::Passing(why)
+            }
+            _ => Failure::Lasting(why),
+        }
+    }
 }
 
-fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
+fn write(path: &Path, bytes: &[u8], progress: &Progress) -> io::Result<()> {
     let folder = path.parent().ok_or(ErrorKind::InvalidInput)?;
     create_folder(folder)?;
     let mut unfinished = path.as_os_str().to_owned();
@@ -114,7 +139,7 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
         .create_new(true)
         .mode(FILE_MODE)
         .open(&unfinished)?;
-    let written = write_in_pieces(&mut file, bytes)
+    let written = write_in_pieces(&mut file, bytes, progress)
         .and_then(|()| file.sync_data())
         .and_then(|()| fs::rename(&unfinished, path));
     if written.is_err() {
@@ -123,10 +148,11 @@ fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     written.and_then(|()| File::open(folder)?.sync_all())
 }
 
-fn write_in_pieces(file: &mut File, bytes: &[u8]) -> io::Result<()> {
+fn write_in_pieces(file: &mut File, bytes: &[u8], progress: &Progress) -> io::Result<()> {
     let mut yielding = Yielding::begin();
     for piece in bytes.chunks(PIECE_BYTES) {
         file.write_all(piece)?;
+        progress.sent(piece.len());
         yielding.after(piece.len());
     }
     Ok(())
@@ -143,7 +169,7 @@ fn create_folder(path: &Path) -> io::Result<()> {
     }
 }
 
-fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Bytes> {
+fn read(path: &Path, range: Option<Range<u64>>, progress: &Progress) -> io::Result<Bytes> {
     let mut file = File::open(path)?;
     let size = file.metadata()?.len();
     let range = range.unwrap_or(0..size);
@@ -151,22 +177,40 @@ fn read(path: &Path, range: Option<Range<u64>>) -> io::Result<Bytes> {
     let mut bytes = Vec::new();
     bytes.try_reserve_exact(len as usize)?;
     file.seek(SeekFrom::Start(range.start))?;
-    file.take(len).read_to_end(&mut bytes)?;
+    let mut rest = file.take(len);
+    loop {
+        match (&mut rest).take(READ_BYTES).read_to_end(&mut bytes)? {
+            0 => break,
+            read => progress.received(read),
+        }
+    }
     Ok(bytes.into())
 }
 
-fn list(path: &Path, prefix: &str, listed: &mut Vec<Listed>) -> io::Result<()> {
+fn list(
+    path: &Path,
+    prefix: &str,
+    limit: usize,
+    listed: &mut Vec<Listed>,
+    progress: &Progress,
+) -> io::Result<()> {
     let is_gone = |error: &io::Error| error.kind() == ErrorKind::NotFound;
     let entries = match fs::read_dir(path) {
         Err(error) if is_gone(&error) => return Ok(()),
         entries => entries?,
     };
     for entry in entries {
+        if listed.len() >= limit {
+            break;
+        }
         let entry = entry?;
+        progress.received(0);
         let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
         match entry.metadata() {
             Err(error) if is_gone(&error) => {}
-            Ok(found) if found.is_dir() => list(&entry.path(), &format!("{name}/"), listed)?,
+            Ok(found) if found.is_dir() => {
+                list(&entry.path(), &format!("{name}/"), limit, listed, progress)?
+            }
             found => listed.push(Listed {
                 name,
                 bytes: found?.len(),

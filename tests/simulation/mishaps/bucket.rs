@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +14,7 @@ use tokio::time::sleep;
 use super::plan::{Harm, Outage};
 use klamm_base::random::Random;
 use klamm_tier::format::names::SnapshotName;
-use klamm_tier::store::{Answer, Listed, Store, StoreError};
+use klamm_tier::store::{Answer, Failure, Listed, Page, Progress, Store};
 
 const LATENCY: Duration = Duration::from_millis(2);
 const SLOW_LATENCY: Duration = Duration::from_millis(400);
@@ -85,6 +87,7 @@ impl Bucket {
         Arc::new(Access {
             bucket: self.clone(),
             outage: Arc::new(outage),
+            failures: Arc::default(),
         })
     }
 
@@ -143,15 +146,23 @@ impl Bucket {
 struct Access {
     bucket: Bucket,
     outage: Arc<dyn Fn() -> Option<Outage> + Send + Sync>,
-}
-
-fn failed<T>() -> Result<T, StoreError> {
-    Err(StoreError::Failed("the store does not answer".into()))
+    failures: Arc<AtomicU64>,
 }
 
 impl Access {
+    /// Outages are shorter than the time for which requests are repeated. So some failures are lasting ones,
+    /// which reach the callers.
+    fn failed<T>(&self, outage: Option<Outage>) -> Result<T, Failure> {
+        let why = "the store does not answer".into();
+        let count = self.failures.fetch_add(1, Relaxed);
+        if outage == Some(Outage::Late) || Random(count).chance(2) {
+            return Err(Failure::Lasting(why));
+        }
+        Err(Failure::Passing(why))
+    }
+
     /// Returns when the request reaches the bucket.
-    async fn travel(&self) -> Result<Option<Outage>, StoreError> {
+    async fn travel(&self) -> Result<Option<Outage>, Failure> {
         if self.bucket.is_past {
             return Ok(None);
         }
@@ -159,7 +170,7 @@ impl Access {
         sleep(if is_slow { SLOW_LATENCY } else { LATENCY }).await;
         loop {
             match (self.outage)() {
-                Some(Outage::Down) => return failed(),
+                down @ Some(Outage::Down) => return self.failed(down),
                 Some(Outage::Hung) => sleep(10 * LATENCY).await,
                 other => return Ok(other),
             }
@@ -193,28 +204,28 @@ impl Access {
                     return Ok(());
                 }
             }
-            failed()
+            access.failed(outage)
         })
     }
 }
 
 impl Store for Access {
-    fn put(&self, name: String, bytes: Bytes) -> Answer<()> {
+    fn put(&self, name: String, bytes: Bytes, _: Progress) -> Answer<()> {
         // The node gets the memory of a part back when the store drops it.
         self.change(Change::Put(name, Bytes::copy_from_slice(&bytes)))
     }
 
-    fn get(&self, name: String, range: Option<Range<u64>>) -> Answer<Bytes> {
+    fn get(&self, name: String, range: Option<Range<u64>>, _: Progress) -> Answer<Bytes> {
         let found = self.read(move |contents| contents.objects.get(&name).cloned());
         Box::pin(async move {
-            let bytes = found.await?.ok_or(StoreError::Missing)?;
+            let bytes = found.await?.ok_or(Failure::Missing)?;
             let within = |position: u64| (position as usize).min(bytes.len());
             let range = range.unwrap_or(0..u64::MAX);
             Ok(bytes.slice(within(range.start)..within(range.end)))
         })
     }
 
-    fn list(&self, folder: String) -> Answer<Vec<Listed>> {
+    fn list(&self, folder: String, _: Option<String>, limit: usize, _: Progress) -> Answer<Page> {
         self.read(move |contents| {
             let prefix = format!("{folder}/");
             let within = contents.objects.range(prefix.clone()..);
@@ -224,11 +235,14 @@ impl Store for Access {
                     bytes: bytes.len() as u64,
                 })
             });
-            listed.collect()
+            Page {
+                objects: listed.take(limit).collect(),
+                next: None,
+            }
         })
     }
 
-    fn delete(&self, names: Vec<String>) -> Answer<()> {
+    fn delete(&self, names: Vec<String>, _: Progress) -> Answer<()> {
         self.change(Change::Delete(names))
     }
 }

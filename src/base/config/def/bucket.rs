@@ -1,7 +1,7 @@
 //! The bucket that has the backup of a cluster and the older records of tiered topics.
 
 use super::keys;
-use crate::config::bucket_url::{BucketUrl, check_endpoint};
+use crate::config::bucket_url::{BucketUrl, check_azure_account, check_endpoint};
 use crate::config::value::Password;
 use crate::memory::Share;
 
@@ -11,8 +11,8 @@ pub const ENABLE_BY_DEFAULT: &str = "log.remote.storage.enable";
 keys! {
     /// [The bucket](backup.md) that has the backup of the cluster and the older records of tiered topics.
     pub struct BucketConfig "Backup and tiered storage" {
-        /// Where all nodes upload records and metadata: `s3://BUCKET/PREFIX`, or `file:///PATH` for a
-        /// directory that they share.
+        /// Where all nodes upload records and metadata: [a store](stores.md) of Amazon, Azure or Google, one
+        /// with the interface of S3, or a directory that they share.
         "remote.log.storage.url" = null => url: Option<String>
             { form(BucketUrl::FORM, BucketUrl::check), example("s3://bucket/klamm") }
 
@@ -44,7 +44,8 @@ keys! {
         "remote.log.manager.fetch.max.bytes.per.second" = "9223372036854775807" => fetch_rate: i64
             { bytes, at_least(1), cluster_wide }
 
-        /// The address of a store other than Amazon's S3. By default, the variable `AWS_ENDPOINT_URL`.
+        /// The address of the store, if it is not the usual one of Amazon, Azure or Google. By default, the variable
+        /// `AWS_ENDPOINT_URL`, `AZURE_STORAGE_ENDPOINT` or `GOOGLE_BASE_URL`.
         "rsm.config.endpoint" = null => endpoint: Option<String>
             { form("http://HOST:PORT or https://HOST", check_endpoint), example("https://s3.example.com") }
 
@@ -62,12 +63,31 @@ keys! {
         /// contain it.
         "rsm.config.virtual.hosted.style.request" = "false" => is_virtual_hosted: bool
 
-        /// How the store encrypts new objects. By default, the bucket's setting applies.
+        /// How S3 encrypts new objects. By default, `aws:kms` if `rsm.config.sse.kms.key.id` is set, or else as the
+        /// bucket says.
         "rsm.config.server.side.encryption" = null => encryption: Option<String>
             { one_of(&["AES256", "aws:kms", "aws:kms:dsse"]), example("aws:kms") }
 
         /// The key for `aws:kms` and `aws:kms:dsse`.
         "rsm.config.sse.kms.key.id" = null => kms_key: Option<String> { example("alias/klamm") }
+
+        /// The storage account for `az://`. By default, the variable `AZURE_STORAGE_ACCOUNT_NAME`.
+        "rsm.config.azure.account.name" = null => azure_account: Option<String>
+            { form("3 to 24 lower-case letters and digits", check_azure_account), example("myaccount") }
+
+        /// An access key of the storage account. By default, the variables `AZURE_…`, or else the identity of the
+        /// pod or machine.
+        "rsm.config.azure.account.key" = null => azure_key: Option<Password> { example("dGhlLWtleQ==") }
+
+        /// A shared access signature for the container, in place of the access key.
+        "rsm.config.azure.sas.token" = null => azure_sas: Option<Password> { example("sv=2022-11-02&sr=c&sp=rwdl&sig=EXAMPLE") }
+
+        /// The file with the key of a service account, for `gs://`. By default, the variable
+        /// `GOOGLE_APPLICATION_CREDENTIALS`, or else the identity of the pod or machine.
+        "rsm.config.gcs.credentials.path" = null => google_key_file: Option<String> { example("/etc/klamm/google.json") }
+
+        /// The key of a service account as JSON, in place of its file.
+        "rsm.config.gcs.credentials.json" = null => google_key: Option<Password> { example("the-text-of-the-key-file") }
     }
 }
 
