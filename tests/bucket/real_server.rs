@@ -1,14 +1,19 @@
-//! The whole life of a backup on SeaweedFS. `SEAWEEDFS` is the path of its program `weed`.
+//! The whole life of a backup on SeaweedFS, which speaks S3, and on Azurite, which emulates Azure.
+//! `SEAWEEDFS` is the path of the program `weed`, and `AZURITE` that of `azurite-blob`.
 
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 
+use aws_lc_rs::hmac;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::json;
 
 use super::mock::{ACCESS_KEY, SECRET_KEY, settings};
 use super::*;
 use crate::support::cluster::Cluster;
 use crate::support::process::own_port;
+
+const ACCOUNT: &str = "klammtest";
 
 struct Server {
     process: Child,
@@ -17,7 +22,7 @@ struct Server {
 }
 
 impl Server {
-    fn start() -> Self {
+    fn seaweedfs() -> Self {
         let program = std::env::var("SEAWEEDFS").expect("SEAWEEDFS names the program");
         let (dir, address) = (
             TempDir::new().unwrap(),
@@ -83,6 +88,77 @@ impl Server {
         );
         server
     }
+
+    fn azurite() -> Self {
+        let program = std::env::var("AZURITE").expect("AZURITE names the program");
+        let dir = TempDir::new().unwrap();
+        let address = SocketAddr::from(([127, 0, 0, 1], own_port()));
+        let process = Command::new(program)
+            .args([
+                "--disableTelemetry",
+                "--inMemoryPersistence",
+                "--silent",
+                "--blobHost=127.0.0.1",
+            ])
+            .arg(format!("--blobPort={}", address.port()))
+            .env(
+                "AZURITE_ACCOUNTS",
+                format!("{ACCOUNT}:{}", BASE64_STANDARD.encode(SECRET_KEY)),
+            )
+            .current_dir(&dir)
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
+        let server = Self {
+            process,
+            address,
+            _dir: dir,
+        };
+        eventually("Azurite", || TcpStream::connect(address).ok());
+        let headers = [
+            "x-ms-date:Thu, 01 Jan 2026 00:00:00 GMT",
+            "x-ms-version:2023-11-03",
+        ];
+        let signed = format!(
+            "PUT{}{}\n/{ACCOUNT}/{ACCOUNT}/bucket\nrestype:container",
+            "\n".repeat(12),
+            headers.join("\n")
+        );
+        let key = hmac::Key::new(hmac::HMAC_SHA256, SECRET_KEY.as_bytes());
+        let signature = BASE64_STANDARD.encode(hmac::sign(&key, signed.as_bytes()));
+        let created = Command::new("curl")
+            .args([
+                "-fsS",
+                "--noproxy",
+                "*",
+                "-X",
+                "PUT",
+                "-H",
+                headers[0],
+                "-H",
+                headers[1],
+                "-H",
+            ])
+            .arg(format!("authorization: SharedKey {ACCOUNT}:{signature}"))
+            .arg(format!(
+                "http://{address}/{ACCOUNT}/bucket?restype=container"
+            ))
+            .status();
+        assert!(created.unwrap().success());
+        server
+    }
+}
+
+fn azure_settings(address: SocketAddr, key: &str) -> Vec<String> {
+    vec![
+        "remote.log.storage.url=az://bucket/klamm".into(),
+        format!("rsm.config.endpoint=http://{address}/{ACCOUNT}"),
+        format!("rsm.config.azure.account.name={ACCOUNT}"),
+        format!(
+            "rsm.config.azure.account.key={}",
+            BASE64_STANDARD.encode(key)
+        ),
+    ]
 }
 
 impl Drop for Server {
@@ -94,13 +170,29 @@ impl Drop for Server {
 
 #[test]
 #[ignore = "needs SeaweedFS, so only .ci/run runs it"]
-fn uploads_reads_and_the_restore_after_the_loss_of_all_nodes() {
-    let server = Server::start();
+fn backup_and_restore_on_seaweedfs() {
+    let server = Server::seaweedfs();
     let wrong = Site::launch(&settings(server.address, "wrong"), &[]).start();
     wrong.wait_until_it_says("the secret of the access key is wrong");
     drop(wrong);
+    upload_read_and_restore("s3://bucket/klamm", &settings(server.address, SECRET_KEY));
+}
 
-    let keys = settings(server.address, SECRET_KEY);
+#[test]
+#[ignore = "needs Azurite, so only .ci/run runs it"]
+fn backup_and_restore_on_azurite() {
+    let server = Server::azurite();
+    let wrong = Site::launch(&azure_settings(server.address, "wrong"), &[]).start();
+    wrong.wait_until_it_says("check rsm.config.azure.account.key");
+    drop(wrong);
+    upload_read_and_restore(
+        "az://bucket/klamm",
+        &azure_settings(server.address, SECRET_KEY),
+    );
+}
+
+/// All nodes are lost before the restore.
+fn upload_read_and_restore(url: &str, keys: &[String]) {
     let all: Vec<&str> = QUICK
         .into_iter()
         .chain(keys.iter().map(String::as_str))
@@ -122,10 +214,7 @@ fn uploads_reads_and_the_restore_after_the_loss_of_all_nodes() {
     assert_eq!(client.delete_records("t", 600), Ok(600));
 
     let options: Vec<String> = keys.iter().map(|it| format!("--set {it}")).collect();
-    let recover = format!(
-        "cluster recover --from-bucket s3://bucket/klamm {}",
-        options.join(" ")
-    );
+    let recover = format!("cluster recover --from-bucket {url} {}", options.join(" "));
     eventually("a complete backup", || {
         let report = at.run(&format!("{recover} --dry-run --output json"));
         let report: Value = serde_json::from_str(&report.stdout).ok()?;
@@ -137,7 +226,7 @@ fn uploads_reads_and_the_restore_after_the_loss_of_all_nodes() {
 
     at.ok(&format!("{recover} --data restored"));
     let mut site = Site::of(
-        Site::launch(&keys, &[])
+        Site::launch(keys, &[])
             .data(at.dir().join("restored"))
             .start(),
     );
