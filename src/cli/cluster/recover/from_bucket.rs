@@ -42,6 +42,9 @@ pub struct FromBucket {
     /// With --from-bucket: restore what is left if objects are missing or damaged
     #[arg(long, conflicts_with_all = super::FROM_DIRECTORIES)]
     accept_missing: bool,
+    /// With --from-bucket: change nothing and succeed if the directory already has data
+    #[arg(long, conflicts_with_all = super::FROM_DIRECTORIES)]
+    if_empty: bool,
     /// With --from-bucket: the configuration of the node, for `rsm.config.*` and `node.id`
     #[arg(long, value_name = "FILE", value_parser = files::path(), conflicts_with_all = super::FROM_DIRECTORIES)]
     config: Option<PathBuf>,
@@ -64,10 +67,14 @@ impl FromBucket {
                 ));
             }
         };
-        let interrupted = dir.map_or(Ok(None), |dir| restore::check_target(&RealDisk, dir));
-        let interrupted = interrupted
-            .map_err(failed)?
-            .filter(|_| self.at.is_none() && !self.latest);
+        let interrupted = match dir.map_or(Ok(None), |dir| restore::check_target(&RealDisk, dir)) {
+            Err(restore::RestoreError::Refused { problem, .. }) if self.if_empty => {
+                note(format!("Nothing is restored: {problem}."));
+                return Ok(());
+            }
+            checked => checked.map_err(failed)?,
+        };
+        let interrupted = interrupted.filter(|_| self.at.is_none() && !self.latest);
         let (objects, config) = access::open(&url, self.config.as_deref(), &self.set)?;
         let wish = Wish {
             at: self.at,
