@@ -15,6 +15,7 @@ from .sandbox import (
     Network,
     failure,
     new_certificate,
+    new_volume,
     wait_until,
 )
 
@@ -191,6 +192,70 @@ def cluster_grows_and_shrinks(network: Network) -> None:
     assert release.pods[3].klamm("consume orders --from-beginning --exit-at-end") == "kept\n"
 
 
+def secured_cluster_is_restored(network: Network) -> None:
+    release = Release(network)
+    new_certificate(WORK / "certificate", CERTIFICATE_NAMES)
+    release.claims["backup"] = new_volume(0, 65532)
+    url = "file:///backup/klamm"
+    values = {
+        "replicas": 1,
+        "security": {"enabled": True, "tlsSecret": "certificate"},
+        "config": {"remote.log.storage.url": url, "remote.copy.interval.ms": 200},
+        "volumes": [{"name": "backup", "persistentVolumeClaim": {"claimName": "backup"}}],
+        "volumeMounts": [{"name": "backup", "mountPath": "/backup"}],
+    }
+    install(release, values)
+    for topic in ("orders", "unwanted"):
+        release.pods[0].klamm(f"topic create {topic}")
+        release.pods[0].klamm(f"produce {topic}", "before\n")
+
+    def has_backup() -> bool:
+        report = release.pods[0].json(f"cluster recover --from-bucket {url} --dry-run")
+        return sum(it["bytes"] > 0 for it in report["topics"]) == 2
+
+    wait_until("the bucket has metadata", lambda: not failure(has_backup))
+    wait_until("the records have a backup", has_backup)
+    release.delete(0, kill=True)
+    del release.volumes[0]
+
+    install(release, values | {"restore": {"enabled": True, "options": ["--topics=orders"]}})
+    assert release.pods[0].klamm("topic list").count("unwanted") == 0
+    release.pods[0].klamm("produce orders", "after\n")
+    # The second record is not in the bucket, so another restore would lose it.
+    release.delete(0)
+    release.start(0)
+    release.wait_until_ready(0)
+
+    release.apply(values | {"replicas": 3})
+    release.start(1, 2)
+    release.wait_until_ready(1, 2)
+    release.delete(0)
+    release.start(0)
+    release.wait_until_ready(0)
+    assert len(release.pods[2].json("cluster brokers")) == 3
+    release.pods[0].klamm("cluster rebalance --raise 3")
+    release.pods[0].klamm("cluster bucket --take-over --yes")
+    read = release.pods[2].klamm("consume orders --from-beginning --exit-at-end")
+    assert read == "before\nafter\n", read
+
+
+def pods_get_their_service_account(network: Network) -> None:
+    release = Release(network)
+    role = {"eks.amazonaws.com/role-arn": "arn:aws:iam::111122223333:role/klamm"}
+    label = {"azure.workload.identity/use": "true"}
+    for account, name in [({}, None), ({"name": "own"}, "own")]:
+        release.apply({"serviceAccount": account})
+        assert release.spec["template"]["spec"].get("serviceAccountName") == name
+        assert not any(kind == "ServiceAccount" for kind, _ in release.objects)
+    release.apply({"serviceAccount": {"create": True, "annotations": role}, "podLabels": label})
+    assert release.spec["template"]["spec"]["serviceAccountName"] == NAME
+    assert release.objects["ServiceAccount", NAME]["metadata"]["annotations"] == role
+    assert release.labels(0).items() >= (release.spec["selector"]["matchLabels"] | label).items()
+    # --reuse-values lacks the values that an earlier chart did not have.
+    added = ["serviceAccount", "restore", "volumes", "volumeMounts", "podLabels"]
+    release.helm(f"template {NAME}", dict.fromkeys(added))
+
+
 def chart_rejects_dangerous_values(network: Network) -> None:
     release = Release(network)
     balancer = {"enabled": True, "allowOpen": True, "type": "LoadBalancer"}
@@ -202,6 +267,12 @@ def chart_rejects_dangerous_values(network: Network) -> None:
         ({"external": balancer}, "external.host"),
         ({"config": {"listeners": "PLAINTEXT://:9092"}}, "the chart sets listeners"),
         ({"replicas": 0}, "replicas"),
+        ({"restore": {"enabled": True}, "replicas": 1}, "remote.log.storage.url"),
+        (
+            {"restore": {"enabled": True}, "config": {"remote.log.storage.url": "s3://b"}},
+            "replicas=1",
+        ),
+        ({"serviceAccount": {"annotations": {"a": "b"}}}, "serviceAccount.create"),
     ]
     for values, says in cases:
         assert says in failure(lambda: release.helm(f"template {NAME}", values)), values
@@ -247,6 +318,8 @@ ALL = [
     secured_cluster_survives_mishaps,
     open_cluster_survives_mishaps,
     cluster_grows_and_shrinks,
+    secured_cluster_is_restored,
+    pods_get_their_service_account,
     chart_rejects_dangerous_values,
     update_stops_no_second_pod,
 ]

@@ -13,7 +13,17 @@ from typing import Any
 
 import yaml
 
-from .sandbox import HOST_IP, PACKAGING, WORK, Container, Network, new_volume, run, wait_until
+from .sandbox import (
+    HOST_IP,
+    PACKAGING,
+    PATIENCE,
+    WORK,
+    Container,
+    Network,
+    new_volume,
+    run,
+    wait_until,
+)
 
 CHART = PACKAGING / "helm/klamm"
 NAME, NAMESPACE = "klamm", "shop"
@@ -37,7 +47,7 @@ Objects = dict[tuple[str, str], Any]
 def discovery() -> dict[str, Any]:
     """The answers from which helm learns the kinds of objects, by path."""
     kinds = {
-        "v1": ["ConfigMap", "Pod", "Secret", "Service"],
+        "v1": ["ConfigMap", "Pod", "Secret", "Service", "ServiceAccount"],
         "apps/v1": ["StatefulSet"],
         "policy/v1": ["PodDisruptionBudget"],
     }
@@ -102,6 +112,8 @@ class Release:
         self.objects: Objects = {}
         self.pods: dict[int, Container] = {}
         self.volumes: dict[int, Path] = {}
+        # The claims that the user has created.
+        self.claims: dict[str, Path] = {}
         self.node_ports: set[int] = set()
         # Pods that the API server lists, and that have no process.
         self.other_pods: list[Any] = []
@@ -208,6 +220,9 @@ class Release:
         (claim,) = self.spec["volumeClaimTemplates"]
         sources = {claim["metadata"]["name"]: self.volumes[index]}
         for volume in pod["volumes"] or []:
+            if "persistentVolumeClaim" in volume:
+                sources[volume["name"]] = self.claims[volume["persistentVolumeClaim"]["claimName"]]
+                continue
             name = volume.get("secret", {}).get("secretName") or volume["configMap"]["name"]
             sources[volume["name"]] = WORK / name
             if "configMap" in volume:
@@ -224,6 +239,11 @@ class Release:
         for index in indexes:
             env = self.environment(index)
             pod = Container(self.network, f"{NAME}-{index}", env, self.mounts(index), user)
+            for first in self.spec["template"]["spec"].get("initContainers", []):
+                for shared in ("image", "env", "volumeMounts"):
+                    assert first[shared] == self.container[shared], f"{shared} would differ"
+                process = pod.start([expand(word, env) for word in first["args"]])
+                assert process.wait(PATIENCE) == 0, f"the container {first['name']} has failed"
             pod.start([expand(word, env) for word in self.container["args"]])
             self.pods[index] = pod
         for index in indexes:

@@ -30,6 +30,26 @@ config: {}
 # Further variables of the container, such as keys whose values are in secrets.
 env: []
 
+# Further volumes of the pods, and where they are mounted: for a shared directory as the bucket, a key file,
+# or the certificate of a store.
+volumes: []
+volumeMounts: []
+
+# The account of the pods, through which they can get a role for the bucket.
+serviceAccount:
+  create: false
+  # Empty means the name of the release with `create`, and otherwise the default account of the namespace.
+  name: ""
+  # For example eks.amazonaws.com/role-arn.
+  annotations: {}
+
+restore:
+  # Restores the backup at remote.log.storage.url of `config` before the node starts, if its volume is empty.
+  # Needs replicas: 1.
+  enabled: false
+  # Further options of `klamm cluster recover`, such as --at=2h ago.
+  options: []
+
 # A secret with the keys cluster-secret and, with security, admin-password. If this is empty, the
 # chart creates one. Argo CD and `helm template` need your own: they would create a new one each time.
 existingSecret: ""
@@ -58,6 +78,7 @@ external:
   # Allows access from outside without security.
   allowOpen: false
 
+podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

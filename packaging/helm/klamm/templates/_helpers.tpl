@@ -17,6 +17,16 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{ .Values.existingSecret | default (include "klamm.name" .) }}
 {{- end -}}
 
+{{/* Empty for the default account of the namespace. */}}
+{{- define "klamm.serviceAccount" -}}
+{{- $account := .Values.serviceAccount | default dict -}}
+{{- if $account.name -}}
+{{ $account.name }}
+{{- else if $account.create -}}
+{{ include "klamm.name" . }}
+{{- end -}}
+{{- end -}}
+
 {{/* The keys that the chart sets, as YAML. */}}
 {{- define "klamm.keys" -}}
 {{- $external := .Values.external -}}
@@ -53,6 +63,19 @@ authorizer.class.name: StandardAuthorizer
 {{- end -}}
 {{- if and $external.enabled (eq $external.type "LoadBalancer") (not (contains "$(POD_" $external.host)) -}}
 {{- fail "each load balancer needs its own name; set external.host, for example to $(POD_NAME).kafka.example.org" -}}
+{{- end -}}
+{{- $account := .Values.serviceAccount | default dict -}}
+{{- if and $account.annotations (not $account.create) -}}
+{{- fail "serviceAccount.annotations needs serviceAccount.create; annotate an existing account yourself" -}}
+{{- end -}}
+{{- if (.Values.restore | default dict).enabled -}}
+{{- if not (get .Values.config "remote.log.storage.url") -}}
+{{- fail "restore.enabled needs remote.log.storage.url in config" -}}
+{{- end -}}
+{{- /* Each pod with an empty volume would restore a cluster of its own. */ -}}
+{{- if ne (int .Values.replicas) 1 -}}
+{{- fail "a restore creates one node; set replicas=1, and raise it after the restore, together with restore.enabled=false" -}}
+{{- end -}}
 {{- end -}}
 {{- range $key, $_ := include "klamm.keys" . | fromYaml -}}
 {{- if hasKey $.Values.config $key -}}

@@ -4,6 +4,7 @@
 {{- if eq $strategy "RollingUpdate" -}}
 {{- include "klamm.checkPods" . -}}
 {{- end -}}
+{{- $restore := .Values.restore | default dict -}}
 {{- $name := include "klamm.name" . -}}
 {{- $hasNodePorts := and .Values.external.enabled (eq .Values.external.type "NodePort") -}}
 apiVersion: apps/v1
@@ -28,7 +29,8 @@ spec:
     matchLabels: {{- include "klamm.labels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "klamm.labels" . | nindent 8 }}
+      labels:
+        {{- merge (include "klamm.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
       annotations:
         {{- if $hasNodePorts }}
         # Restarts the pods when their ports change.
@@ -38,6 +40,10 @@ spec:
         {{ $key | quote }}: {{ $value | quote }}
         {{- end }}
     spec:
+      {{- with include "klamm.serviceAccount" . }}
+      serviceAccountName: {{ . | quote }}
+      {{- end }}
+      # klamm does not use the API of Kubernetes. The token for a role is mounted separately.
       automountServiceAccountToken: false
       # A service whose name begins with klamm or kafka would set variables that look like keys.
       enableServiceLinks: false
@@ -66,50 +72,31 @@ spec:
           labelSelector:
             matchLabels: {{- include "klamm.labels" $ | nindent 14 }}
       {{- end }}
+      {{- if $restore.enabled }}
+      initContainers:
+        - name: restore
+          {{- include "klamm.container" . | nindent 10 }}
+          args:
+            - cluster
+            - recover
+            - {{ printf "--from-bucket=%s" (get .Values.config "remote.log.storage.url") | quote }}
+            - --data=$(KLAMM_LOG_DIRS)
+            # This container runs at each start of the pod.
+            - --if-empty
+            {{- range $restore.options }}
+            - {{ . | quote }}
+            {{- end }}
+            {{- include "klamm.configArguments" . | trim | nindent 12 }}
+      {{- end }}
       containers:
         - name: klamm
-          image: {{ .Values.image | quote }}
-          imagePullPolicy: {{ .Values.imagePullPolicy }}
+          {{- include "klamm.container" . | nindent 10 }}
           args:
             - serve
             {{- if and .Values.security.enabled (not (hasKey .Values.config "super.users")) }}
             - --set=super.users=User:admin
             {{- end }}
-            {{- range $key, $value := .Values.config }}
-            {{- /* toJson writes large numbers without an exponent. */}}
-            - {{ printf "--set=%s=%s" $key (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
-            {{- end }}
-          env:
-            - name: POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: POD_INDEX
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
-            - name: HOST_IP
-              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
-            {{- with .Values.rackLabel }}
-            - name: KLAMM_BROKER_RACK
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}}
-            {{- end }}
-            {{- /* As variables, so that the commands of `kubectl exec` know them, too. */}}
-            {{- range $key, $value := include "klamm.keys" . | fromYaml }}
-            - name: KLAMM_{{ $key | replace "." "_" | upper }}
-              value: {{ $value | quote }}
-            {{- end }}
-            - name: KLAMM_CLUSTER_SECRET
-              valueFrom: {secretKeyRef: {name: {{ include "klamm.secret" . }}, key: cluster-secret}}
-            - name: KLAMM_CLUSTER_PREVIOUS_SECRET
-              valueFrom: {secretKeyRef: {name: {{ include "klamm.secret" . }}, key: previous-cluster-secret, optional: true}}
-            {{- if .Values.security.enabled }}
-            - name: KLAMM_USER
-              value: admin
-            - name: KLAMM_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ include "klamm.secret" . }}, key: admin-password}}
-            - name: KLAMM_ADD_SCRAM
-              value: "[name=admin,password=${env:KLAMM_PASSWORD}]"
-            {{- end }}
-            {{- with .Values.env }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+            {{- include "klamm.configArguments" . | trim | nindent 12 }}
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: http, containerPort: 8080}
@@ -132,19 +119,6 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 3
-          resources: {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            readOnlyRootFilesystem: true
-            allowPrivilegeEscalation: false
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: data, mountPath: /var/lib/klamm}
-            {{- if .Values.security.enabled }}
-            - {name: tls, mountPath: /etc/klamm/tls, readOnly: true}
-            {{- end }}
-            {{- if $hasNodePorts }}
-            - {name: ports, mountPath: /etc/klamm/ports, readOnly: true}
-            {{- end }}
       volumes:
         {{- if .Values.security.enabled }}
         - name: tls
@@ -153,6 +127,9 @@ spec:
         {{- if $hasNodePorts }}
         - name: ports
           configMap: {name: {{ $name }}-ports}
+        {{- end }}
+        {{- with .Values.volumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
