@@ -131,7 +131,11 @@ impl Tier {
         let other = others.find_map(|(what, failing)| {
             Some((what.to_owned(), failing.filter(lasts)?.why.clone()))
         });
-        let (what, why) = upload.or(other)?;
+        // Callers hear of a passing failure only when the repetitions have ended.
+        let repeated = self.objects().ok().and_then(|it| it.trouble());
+        let repeated = repeated.filter(|(_, lasted)| *lasted >= FAILING_FOR);
+        let repeated = repeated.map(|(why, _)| ("use the bucket".to_owned(), why));
+        let (what, why) = upload.or(other).or(repeated)?;
         Some(Concern {
             problem: format!("Node {} cannot {what}: {why}.", self.broker.id),
             advice: "The node keeps trying. Meanwhile, new records may have no backup, and tiered topics fill the disks. `klamm cluster bucket` shows what waits.".into(),

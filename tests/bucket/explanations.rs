@@ -111,7 +111,7 @@ fn two_clusters_do_not_share_a_prefix() {
 }
 
 #[test]
-fn the_age_of_the_oldest_record_without_a_backup_is_shown_everywhere() {
+fn the_age_of_the_backup_is_shown_everywhere() {
     let port = own_port();
     let (mut site, directory) = Site::with_directory(&[&format!("http.listener=127.0.0.1:{port}")]);
     site.at.ok("topic create t");
@@ -125,7 +125,7 @@ fn the_age_of_the_oldest_record_without_a_backup_is_shown_everywhere() {
     directory.unmounted(|| {
         write(&mut site.client, "t", 0..1);
         eventually("an age", || (age() > 0.5).then_some(()));
-        site.await_status("oldest record without a backup is");
+        site.await_status("complete restore point");
         let overview = Http::to(site.node.address())
             .get("/console/api/status")
             .ok();

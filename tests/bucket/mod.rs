@@ -48,6 +48,10 @@ pub const QUICK: [&str; 9] = [
     "share.coordinator.state.topic.num.partitions=1",
     "group.initial.rebalance.delay.ms=0",
 ];
+/// Only the newest restore point stays, so that garbage goes at once.
+const ONE_POINT: &str = "remote.log.delete.delay.ms=0";
+/// The records of `Client::produce` have old timestamps.
+const LONG_RETENTION: &str = "log.retention.ms=3153600000000";
 const TIERED: &str = "--config local.retention.ms=1";
 const PAUSED: &str = "--config remote.log.copy.disable=true --config local.retention.ms=-2";
 const RESUMED: &str = "--config remote.log.copy.disable=false --config local.retention.ms=1";
@@ -152,6 +156,10 @@ impl Site {
     /// This also empties the cache.
     fn restart(&mut self) {
         self.node.kill();
+        self.start_again();
+    }
+
+    fn start_again(&mut self) {
         self.node.start_again();
         self.client = Client::connect(self.node.address());
     }

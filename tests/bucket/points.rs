@@ -43,7 +43,7 @@ fn transfer(txn: &mut Txn, client: &mut Client, number: i64) {
 
 #[test]
 fn transactions_and_groups_are_whole_and_all_other_uploads_count() {
-    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL, LONG_RETENTION]);
     site.at.ok("topic create orders debits credits");
     write(&mut site.client, "orders", 0..5);
     let mut txn = Txn::init(&mut site.client, "bank", Speaks::V2);
@@ -81,7 +81,7 @@ fn transactions_and_groups_are_whole_and_all_other_uploads_count() {
 
 #[test]
 fn an_open_transaction_keeps_no_other_record_from_its_backup() {
-    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL, LONG_RETENTION]);
     site.at.ok("topic create t");
     let [mut open, mut done] =
         ["open", "done"].map(|id| Txn::init(&mut site.client, id, Speaks::V2));
@@ -109,7 +109,11 @@ fn an_offline_partition_holds_back_only_its_own_transactions() {
     let directory = Directory::new();
     let settings = [
         &QUICK[..],
-        &[DEFAULT_INTERVAL, "broker.session.timeout.ms=3000"],
+        &[
+            DEFAULT_INTERVAL,
+            LONG_RETENTION,
+            "broker.session.timeout.ms=3000",
+        ],
     ]
     .concat();
     let mut cluster = Cluster::start(3, &[&settings[..], &[&directory.setting()]].concat());
@@ -254,17 +258,17 @@ fn a_clean_stop_takes_a_restore_point_or_says_that_it_cannot() {
     site.at.ok("topic create t");
     mock.hold(true);
     write(&mut site.client, "t", 0..1);
-    site.node.stop();
+    site.node.terminate();
+    let (status, said) = site.node.wait();
     assert!(
-        site.node
-            .said()
-            .contains("the backup may lack the newest records")
+        status.success() && said.contains("the backup may lack the newest records"),
+        "{said}"
     );
 }
 
 #[test]
 fn a_purge_erases_deleted_records_and_topics() {
-    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL, LONG_RETENTION]);
     site.at.ok("topic create t gone");
     site.at
         .ok("topic create table -c cleanup.policy=compact -c max.compaction.lag.ms=1");
@@ -310,7 +314,7 @@ fn a_purge_erases_deleted_records_and_topics() {
 
 #[test]
 fn a_share_group_that_is_ahead_of_its_topic_skips_no_new_record() {
-    let (mut site, directory) = Site::with_directory(&[]);
+    let (mut site, directory) = Site::with_directory(&[LONG_RETENTION]);
     site.at.ok(&format!("topic create jobs {TIERED}"));
     let work = |at: &Terminal, count: usize| {
         at.ok(&format!(

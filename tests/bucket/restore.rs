@@ -386,7 +386,7 @@ fn the_event_about_a_lost_compacted_log_says_how_to_restore_it() {
 
 #[test]
 fn a_copy_names_the_records_that_the_original_has_deleted_and_continues_after_a_take_over() {
-    let (mut site, directory) = Site::with_directory(&[]);
+    let (mut site, directory) = Site::with_directory(&[ONE_POINT]);
     site.tiered("t", &[2]);
     await_snapshot(&site.at, &directory, |it| has_topic(it, "t"));
     let (mut new, _) = restored(&site.at, &directory, "");
@@ -423,7 +423,7 @@ fn the_advised_reset_of_a_group_skips_no_record() {
         .ok("group reset-offsets g --topic t --to-offset 2 --execute");
     await_snapshot(&site.at, &directory, |it| it["complete_to"].is_i64());
     let text = site.at.ok(&format!(
-        "cluster recover --from-bucket {} --data restored",
+        "cluster recover --from-bucket {} --data restored --latest",
         directory.url()
     ));
     let (_, advised) = text.split_once("`klamm group reset-offsets GROUP").unwrap();

@@ -18,7 +18,7 @@ fn await_objects(directory: &Directory, ending: &str, count: usize) {
 /// 20732, 15168, 16511, 16890, RP 10690
 #[test]
 fn each_record_is_uploaded_once_and_counts_once_for_the_size() {
-    let (mut site, directory) = Site::with_directory(&[]);
+    let (mut site, directory) = Site::with_directory(&[ONE_POINT]);
     site.at.ok(
         "topic create t --config retention.bytes=5000000 --config local.retention.bytes=4900000",
     );
@@ -75,7 +75,7 @@ fn small_records_after_large_ones_count_with_their_own_size() {
 
 #[test]
 fn expired_records_leave_the_bucket() {
-    let (mut site, directory) = Site::with_directory(&[]);
+    let (mut site, directory) = Site::with_directory(&[ONE_POINT]);
     site.tiered("t", &[5, 5]);
     site.at.ok("topic alter t --config retention.ms=2");
     site.await_offset("t", EARLIEST, 10);
@@ -89,7 +89,7 @@ fn expired_records_leave_the_bucket() {
 /// 15352, RP 15171
 #[test]
 fn deleted_records_are_gone_for_clients_before_their_objects_are() {
-    let (mut site, directory) = Site::with_directory(&[]);
+    let (mut site, directory) = Site::with_directory(&[ONE_POINT]);
     site.tiered("t", &[1, 5]);
     let first = directory.objects(".log").remove(0);
     directory.unmounted(|| {
@@ -145,7 +145,7 @@ fn a_failed_backup_holds_back_only_the_local_retention() {
 
 #[test]
 fn uploads_are_stopped_or_dropped_as_in_kafka() {
-    let (mut site, directory) = Site::with_directory(&[]);
+    let (mut site, directory) = Site::with_directory(&[ONE_POINT]);
     site.tiered("t", &[5]);
     for (change, words) in [
         (
@@ -194,7 +194,7 @@ fn a_deleted_topic_leaves_the_bucket_after_the_delay() {
 
 #[test]
 fn the_backup_of_a_compacted_topic_does_not_grow_for_ever() {
-    let (mut site, directory) = Site::with_directory(&[]);
+    let (mut site, directory) = Site::with_directory(&[ONE_POINT]);
     site.at.ok(
         "topic create t --config cleanup.policy=compact --config min.cleanable.dirty.ratio=0.01",
     );

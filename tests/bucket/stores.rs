@@ -127,8 +127,26 @@ fn a_restore_outlasts_a_proxy_without_its_store_and_continues_a_download() {
 }
 
 #[test]
-fn errors_inside_a_bulk_delete_are_repeated() {
+fn no_record_leaves_the_disk_while_the_node_cannot_read_its_uploads() {
     let (mut site, mock) = Site::with_mock(&[]);
+    mock.set_rule(|request| {
+        let is_listing = request.line.contains("list-type");
+        (request.line.starts_with("GET") && !is_listing).then(|| refusal(403, "AccessDenied"))
+    });
+    site.at.ok(&format!("topic create t {TIERED}"));
+    write(&mut site.client, "t", 0..3);
+    site.at
+        .fails(1, "backup now", &["no new complete restore point"]);
+    site.await_status("Node 1 cannot");
+    assert_eq!(site.offset("t", EARLIEST_LOCAL), 0);
+    mock.set_rule(|_| None);
+    site.await_offset("t", EARLIEST_LOCAL, 3);
+    assert_reads(&mut site.client, "t", 0..3);
+}
+
+#[test]
+fn errors_inside_a_bulk_delete_are_repeated() {
+    let (mut site, mock) = Site::with_mock(&[ONE_POINT]);
     site.tiered("t", &[1]);
     let mut has_failed = false;
     mock.set_rule(move |request| {
@@ -314,7 +332,7 @@ fn google_gets_uploads_reads_deletions_and_a_restore() {
             files.dir().display()
         ),
     ];
-    let mut site = Site::start(&settings, &[]);
+    let mut site = Site::start(&settings, &[ONE_POINT]);
     site.tiered("t", &[3]);
     assert_reads(&mut site.client, "t", 0..3);
     assert_eq!(site.client.delete_records("t", 3), Ok(3));

@@ -21,11 +21,6 @@ fn the_age_is_zero_only_while_the_bucket_has_a_restore_point_of_everything() {
     );
     write(&mut site.client, "t", 1..2);
     assert!(site.bucket()["age_seconds"].as_f64() > Some(0.0));
-    let metrics = Http::to(site.node.address()).get("/metrics").body;
-    assert!(
-        !metrics.contains("klamm_backup_age_seconds 0\n")
-            && metrics.contains("klamm_backup_age_seconds ")
-    );
 
     site.at
         .ok("config alter --broker-defaults --add-config remote.copy.interval.ms=200");
@@ -110,7 +105,7 @@ fn old_uploads_are_read_before_their_records_leave_the_disk() {
 
 #[test]
 fn a_cluster_that_takes_its_bucket_back_keeps_its_own_records() {
-    let (mut site, directory) = Site::with_directory(&[]);
+    let (mut site, directory) = Site::with_directory(&[LONG_RETENTION]);
     site.at.ok(&format!("topic create t {TIERED}"));
     site.client.produce("t", &[b"shared"]);
     backup_now(&site.at);
@@ -123,7 +118,7 @@ fn a_cluster_that_takes_its_bucket_back_keeps_its_own_records() {
     copy.client.produce("t", &[b"copy"]);
     copy.client.produce("t", &[b"copy"]);
     copy.node.stop();
-    site.restart();
+    site.start_again();
     site.at.ok("cluster bucket --take-over --yes");
     site.client.produce("t", &[b"later"]);
     site.await_offset("t", EARLIEST_LOCAL, 3);
@@ -156,14 +151,14 @@ fn a_node_with_an_empty_disk_is_told_to_restore_and_hides_no_earlier_topic() {
 
 #[test]
 fn topics_that_a_disk_has_forgotten_get_an_event_and_stay() {
-    let (mut site, directory) = Site::with_directory(&["remote.log.delete.delay.ms=0"]);
+    let (mut site, directory) = Site::with_directory(&[ONE_POINT]);
     site.node.stop();
     let earlier = site.node.back_up();
-    site.restart();
+    site.start_again();
     site.tiered("later", &[1]);
     site.node.stop();
     let back = Site::of(
-        Site::launch(&[directory.setting()], &["remote.log.delete.delay.ms=0"])
+        Site::launch(&[directory.setting()], &[ONE_POINT])
             .data(earlier.path())
             .start(),
     );

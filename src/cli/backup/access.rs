@@ -94,10 +94,23 @@ pub fn on_progress(bar: &ProgressBar) -> OnProgress {
     })
 }
 
-pub async fn with_reports<T>(bar: &ProgressBar, work: impl Future<Output = T>) -> T {
+/// `objects` is the bucket, if the work reads it in this process.
+pub async fn with_reports<T>(
+    bar: &ProgressBar,
+    objects: Option<&Objects>,
+    work: impl Future<Output = T>,
+) -> T {
     let reports = async {
         loop {
             sleep(REPORT_INTERVAL).await;
+            if let Some((why, lasted)) = objects.and_then(Objects::trouble) {
+                let seconds = lasted.as_secs();
+                bar.suspend(|| {
+                    note(format!(
+                        "A request has failed for {seconds} s, and is repeated: {why}."
+                    ))
+                });
+            }
             if !io::stderr().is_terminal() {
                 note(format!(
                     "{}: {} %",

@@ -150,7 +150,7 @@ async fn run(
         bar.set_length(all);
         bar.set_position(all - left.max(0) as u64);
     };
-    let outcome = with_reports(&bar, client.run_backup(action, at, on_progress)).await?;
+    let outcome = with_reports(&bar, None, client.run_backup(action, at, on_progress)).await?;
     Ok(Report::of(action, outcome))
 }
 
@@ -178,9 +178,15 @@ impl Verify {
                         ..Wish::default()
                     },
                 );
-                let verifying =
-                    restore::verify(objects, wish, Arc::new(|| i64::MAX), on_progress(&bar));
-                let verified = with_reports(&bar, verifying).await.map_err(failed)?;
+                let verifying = restore::verify(
+                    objects.clone(),
+                    wish,
+                    Arc::new(|| i64::MAX),
+                    on_progress(&bar),
+                );
+                let verified = with_reports(&bar, Some(&objects), verifying)
+                    .await
+                    .map_err(failed)?;
                 (Report::of(Action::Verify, verified.outcome), None)
             }
             None => {

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::STEP_TIMEOUT;
 use crate::Tier;
 use crate::format::names::Folder;
 use crate::upload::folder_of;
@@ -370,6 +371,17 @@ impl Tier {
                 );
             }
         }))
+    }
+
+    /// At least the age of a restore point that is yet to get the uploads of this partition.
+    pub(crate) fn age_of_cut(&self, folder: Folder) -> Duration {
+        let cutting = self.points.cutting.lock();
+        let is_awaited =
+            cutting.step < Some(Step::Release) || cutting.waiting.contains_key(&folder);
+        let began = cutting
+            .began
+            .filter(|_| cutting.step.is_some() && is_awaited);
+        began.map_or(Duration::ZERO, |at| at.elapsed()) + STEP_TIMEOUT
     }
 
     fn is_cutting(&self, folders: &[Folder]) -> bool {

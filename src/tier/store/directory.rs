@@ -41,9 +41,14 @@ impl Store for Directory {
     fn put(&self, name: String, bytes: Bytes, progress: Progress) -> Answer<()> {
         let root = self.root.clone();
         self.threads.run_blocking(move || {
-            check_mounted(&root, &name)?;
+            let mounted = check_mounted(&root, &name)?;
             let path = root.join(name);
-            write(&path, &bytes, &progress).map_err(failed("write", &path))
+            let created = path
+                .parent()
+                .map_or(Ok(()), |folder| create_folder(folder, mounted));
+            created
+                .and_then(|()| write(&path, &bytes, &progress))
+                .map_err(failed("write", &path))
         })
     }
 
@@ -98,19 +103,20 @@ impl Store for Directory {
         })
     }
 }
-
-fn check_mounted(root: &Path, name: &str) -> Result<(), Failure> {
-    let needed = if name.split('/').next() == Some(OWNERS) {
-        root.parent().unwrap_or(root).to_owned()
+/// Returns the folder that a request must not create, in case it has just been unmounted.
+fn check_mounted<'a>(root: &'a Path, name: &str) -> Result<&'a Path, Failure> {
+    let (base, needed) = if name.split('/').next() == Some(OWNERS) {
+        let parent = root.parent().unwrap_or(root);
+        (parent, parent.to_owned())
     } else {
-        root.join(OWNERS)
+        (root, root.join(OWNERS))
     };
     match fs::metadata(&needed) {
         Err(error) if error.kind() == ErrorKind::NotFound => Err(Failure::Lasting(format!(
             "{} does not exist; check the path, and that its file system is mounted",
             needed.display()
         ))),
-        found => found.map(drop).map_err(failed("read", &needed)),
+        found => found.map(|_| base).map_err(failed("read", &needed)),
     }
 }
 
@@ -129,7 +135,6 @@ fn failed(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
 
 fn write(path: &Path, bytes: &[u8], progress: &Progress) -> io::Result<()> {
     let folder = path.parent().ok_or(ErrorKind::InvalidInput)?;
-    create_folder(folder)?;
     let mut unfinished = path.as_os_str().to_owned();
     unfinished.push(UNFINISHED);
     let unfinished = PathBuf::from(unfinished);
@@ -158,11 +163,11 @@ fn write_in_pieces(file: &mut File, bytes: &[u8], progress: &Progress) -> io::Re
     Ok(())
 }
 
-fn create_folder(path: &Path) -> io::Result<()> {
-    let Some(parent) = path.parent().filter(|_| !path.is_dir()) else {
+fn create_folder(path: &Path, below: &Path) -> io::Result<()> {
+    let Some(parent) = path.parent().filter(|_| path != below && !path.is_dir()) else {
         return Ok(());
     };
-    create_folder(parent)?;
+    create_folder(parent, below)?;
     match DirBuilder::new().mode(DIRECTORY_MODE).create(path) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
         _ => File::open(parent)?.sync_all(),

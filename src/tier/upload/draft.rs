@@ -18,6 +18,8 @@ pub struct Draft {
     pub due: Due,
     /// See [`Review::is_correction`].
     pub is_correction: bool,
+    /// The review has found records to upload again.
+    pub is_mending: bool,
     /// The records below this offset have expired.
     pub deleted_before: Offset,
     /// Events about held objects. They are recorded just before the commit, so that a job that keeps failing
@@ -34,6 +36,7 @@ impl Draft {
             manifest,
             due,
             is_correction: false,
+            is_mending: false,
             deleted_before: 0,
             held: Vec::new(),
         }
@@ -46,6 +49,7 @@ impl Draft {
             self.due = Due::default();
         }
         self.due.replaces |= review.replaces;
+        self.is_mending = review.replaces || !review.again.is_empty();
         self.manifest = review.manifest.take().or(self.manifest.take());
         if review.holds {
             self.hold_all(now);

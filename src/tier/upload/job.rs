@@ -119,7 +119,9 @@ impl Job {
         let is_lost = due::summary(state).is_some() && before.is_none();
         if self.must_list || due.lists || is_lost {
             self.inspect(state, &mut draft, &mut done.garbage).await?;
-            done.is_reviewed = Some(!draft.is_correction);
+            // Only the next listing forgets the bad objects.
+            let mends = draft.is_mending && !self.tier.troubles.lock().of(self.folder).is_empty();
+            done.is_reviewed = Some(!draft.is_correction && !mends);
         }
         // Removing deleted records can be what makes room for the upload.
         let uploaded = match self.upload(state, &mut draft).await {

@@ -18,7 +18,7 @@ use crate::format::manifest::Manifest;
 use crate::format::names::{Kind, Object};
 use crate::format::point::TailPart;
 use klamm_base::ErrorCode;
-use klamm_base::ids::Offset;
+use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::metadata::uploads::UploadName;
 use klamm_base::tasks::{Subtasks, blocking};
 use klamm_replica::partition::{Partition, UploadState};
@@ -65,7 +65,7 @@ impl Job {
         if !draft.due.appends && !draft.due.replaces {
             return Ok(());
         }
-        let before_ms = self.tier.broker.record_time() - 1;
+        let before_ms = self.time_before_change(draft);
         self.flush(state).await?;
         let earlier = draft.manifest.clone().filter(|_| !draft.due.replaces);
         let mut manifest = earlier.unwrap_or_else(|| Manifest::empty_at(state.local_start));
@@ -113,6 +113,15 @@ impl Job {
             draft.held.push(message);
         }
         Ok(())
+    }
+
+    /// A time at which a restore takes the committed manifest, and not the one that this job writes.
+    fn time_before_change(&self, draft: &Draft) -> TimestampMs {
+        let now = self.tier.broker.record_time();
+        let origin = draft.manifest.as_ref().and_then(|it| it.origin.as_ref());
+        // A restore point that waits for this job has an earlier time.
+        let before_cut = now - self.tier.age_of_cut(self.folder).as_millis() as i64;
+        origin.map_or(now - 1, |it| it.written_ms.max(before_cut))
     }
 
     /// Otherwise, a power failure could leave a log that is shorter than its uploads, or that lacks the markers

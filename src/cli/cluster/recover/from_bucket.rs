@@ -68,7 +68,7 @@ impl FromBucket {
             }
         };
         let interrupted = match dir.map_or(Ok(None), |dir| restore::check_target(&RealDisk, dir)) {
-            Err(restore::RestoreError::Refused { problem, .. }) if self.if_empty => {
+            Err(RestoreError::Refused { problem, .. }) if self.if_empty => {
                 note(format!("Nothing is restored: {problem}."));
                 return Ok(());
             }
@@ -118,6 +118,7 @@ async fn plan(objects: &Objects, wish: Wish, interrupted: Option<TimestampMs>) -
         let bar = progress_bar("Reading the bucket");
         with_reports(
             &bar,
+            Some(objects),
             restore::plan(objects.clone(), wish, on_progress(&bar)),
         )
         .await
@@ -156,7 +157,8 @@ async fn write(objects: Objects, plan: Arc<Plan>, target: Target) -> Result<rest
     bar.set_length(bytes + plan.partitions.len() as u64 * PARTITION_WEIGHT);
     let written = with_reports(
         &bar,
-        restore::write(objects, plan, target, on_progress(&bar)),
+        Some(&objects),
+        restore::write(objects.clone(), plan, target, on_progress(&bar)),
     )
     .await;
     written.map_err(|error| match error {
