@@ -103,6 +103,7 @@ impl Store for Directory {
         })
     }
 }
+
 /// Returns the folder that a request must not create, in case it has just been unmounted.
 fn check_mounted<'a>(root: &'a Path, name: &str) -> Result<&'a Path, Failure> {
     let (base, needed) = if name.split('/').next() == Some(OWNERS) {
