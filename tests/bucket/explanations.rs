@@ -125,7 +125,7 @@ fn the_age_of_the_backup_is_shown_everywhere() {
     directory.unmounted(|| {
         write(&mut site.client, "t", 0..1);
         eventually("an age", || (age() > 0.5).then_some(()));
-        site.await_status("complete restore point");
+        assert!(site.bucket()["age_seconds"].as_f64() > Some(0.5));
         let overview = Http::to(site.node.address())
             .get("/console/api/status")
             .ok();

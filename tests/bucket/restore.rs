@@ -262,8 +262,13 @@ fn topics_that_a_restore_leaves_out_can_be_restored_after_the_take_over() {
     new.at.ok("cluster bucket --take-over --yes");
     write(&mut new.client, "first", 1..2);
     await_snapshot(&site.at, &directory, |it| !has_topic(it, "later"));
-    eventually("fewer snapshots", || {
-        (files(&directory.root().join("cluster")).len() == 2).then_some(())
+    eventually("one restore point of each owner", || {
+        let names = files(&directory.root().join("cluster")).into_iter();
+        (names
+            .filter(|it| it.extension().unwrap() == "point")
+            .count()
+            == 2)
+            .then_some(())
     });
     let refused = new.at.run(&format!(
         "cluster recover --from-bucket {} --dry-run --topics later",

@@ -17,7 +17,8 @@ use crate::Tier;
 use crate::restore::{self, OnProgress, Progress, Wish};
 use crate::store::StoreError;
 use klamm_base::events::{Actor, Event, Kind};
-use klamm_base::ids::{NO_LEADER, TimestampMs};
+use klamm_base::ids::{LeaderEpoch, NO_LEADER, TimestampMs, TopicId};
+use klamm_base::metadata::MetadataImage;
 use klamm_base::tasks::{catching, spawn_isolated};
 use klamm_base::{ApiError, ErrorCode};
 use klamm_broker::membership::lifecycle;
@@ -89,6 +90,14 @@ impl Requests {
             request.state = State::Done(outcome.clone());
         }
     }
+}
+
+fn leader_epochs(image: &MetadataImage) -> HashMap<(TopicId, i32), LeaderEpoch> {
+    let epochs = image.topics().iter().flat_map(|topic| {
+        let partitions = topic.iter();
+        partitions.map(|(number, it)| ((topic.id, number), it.leader_epoch))
+    });
+    epochs.collect()
 }
 
 fn refused(error: ApiError) -> RunBackupResponse {
@@ -219,16 +228,18 @@ impl Tier {
     /// It deletes before it writes, because the bucket may be full. One restore point exists at every moment.
     async fn purge(self: &Arc<Self>) -> Result<Outcome, StoreError> {
         let mut objects = self.delete_earlier_points().await?;
-        self.sweep(true, false).await?;
-        let mut outcome = self.take_point(true).await;
-        if !is_complete(&outcome) {
+        self.sweep(false, false).await?;
+        if !is_complete(&self.take_point(true).await) {
             objects += self.delete_earlier_points().await?;
             self.empty_deleted_topics(true).await?;
             self.sweep(false, true).await?;
-            outcome = self.take_point(true).await;
+            self.take_point(true).await;
         }
         objects += self.delete_earlier_points().await?;
         self.empty_deleted_topics(true).await?;
+        self.sweep(true, false).await?;
+        let outcome = self.take_point(true).await;
+        self.delete_earlier_points().await?;
         self.sweep(false, false).await?;
         Ok(Outcome { objects, ..outcome })
     }
@@ -247,6 +258,11 @@ impl Tier {
             ..request(Step::Sweep, id)
         };
         let nodes = nodes_of(&self.broker.metadata.image(), self.broker.id);
+        let before = leader_epochs(&self.committed_image());
+        let has_same_leaders = || {
+            let mut now = leader_epochs(&self.committed_image()).into_iter();
+            now.all(|(partition, epoch)| before.get(&partition).is_none_or(|it| *it == epoch))
+        };
         let mut progress = (i64::MAX, Instant::now());
         loop {
             let responses = self.ask_all(&nodes, &sweep, STEP_TIMEOUT).await;
@@ -257,7 +273,8 @@ impl Tier {
             let problem = responses.iter().find_map(|(_, it)| it.problem.as_ref());
             match problem {
                 _ if responses.len() < nodes.len() => return Err(failed("a node does not answer")),
-                _ if left == 0 => return Ok(()),
+                _ if left == 0 && has_same_leaders() => return Ok(()),
+                _ if left == 0 => return Err(failed("a leader has changed")),
                 Some(why) if progress.1.elapsed() > STEP_TIMEOUT * 4 => return Err(failed(why)),
                 _ if progress.1.elapsed() > SWEEP_PATIENCE || !self.is_keeper() => {
                     return Err(failed("it makes no progress"));

@@ -289,7 +289,7 @@ impl Tier {
     }
 
     /// It has every decision that any node has applied.
-    fn committed_image(&self) -> Arc<MetadataImage> {
+    pub(super) fn committed_image(&self) -> Arc<MetadataImage> {
         self.broker.controller.image()
     }
 

@@ -32,7 +32,7 @@ pub struct Led {
     pub listed_at: Option<Mono>,
     pub failing: Option<Failing>,
     pub tail: Tail,
-    /// Until a listing has found its garbage.
+    /// Until a listing has found its garbage, and the uploads that it asks for have succeeded.
     pub sweep: Option<Sweep>,
     /// The sequence of the oldest restore point at the last search for garbage.
     swept_to: i64,
@@ -203,7 +203,8 @@ impl Led {
             // Reads that have begun with an earlier manifest may still need the objects.
             let mut delay = Duration::from_millis(self.state.config.file_delete_delay_ms as u64);
             if is_sweep {
-                (self.sweep, delay) = (None, Duration::ZERO);
+                self.sweep = self.sweep.filter(|it| it.rewrites && result.is_err());
+                delay = Duration::ZERO;
                 self.garbage.clear();
             }
             let is_known = |it: &Object| {

@@ -178,7 +178,7 @@ fn check_entries(facts: &Facts<'_>, manifest: &Manifest, review: &mut Review) {
     let can_replace = manifest.is_compacted
         && is_uploaded
         && due::summary(state).is_some_and(|it| due::can_replace(state, it));
-    review.replaces = facts.rewrites && can_replace && manifest.bytes() > state.local_bytes;
+    review.replaces = facts.rewrites && can_replace;
     for entry in manifest.entries.iter().filter(|entry| entry.end > start) {
         let offsets = entry.start.max(start)..entry.end;
         let fault = facts.listing.fault(entry);
