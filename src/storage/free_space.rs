@@ -17,6 +17,9 @@ use klamm_base::disk::{Disk, Space};
 
 /// The floor is at most one part in this many of the file system.
 const LARGEST_SHARE: u64 = 20;
+/// Work in the background leaves one part in this many free above the floor, and at most these bytes.
+const MARGIN_SHARE: u64 = 10;
+const MAX_MARGIN: u64 = 16 << 30;
 
 /// Producers are rejected because the disk is nearly full.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,6 +64,14 @@ impl Room {
     pub fn fits(&self, bytes: u64, disk: &dyn Disk, path: &Path) -> bool {
         let measured = self.look(disk, path).ok();
         measured.is_none_or(|Measured { free, floor }| free.saturating_sub(floor) >= bytes)
+    }
+
+    /// Whether `bytes` fit, and leave producers much room. True if the file system does not report its free space.
+    pub fn fits_in_background(&self, bytes: u64, disk: &dyn Disk, path: &Path) -> bool {
+        let margin = disk
+            .space(path)
+            .map_or(0, |space| (space.total / MARGIN_SHARE).min(MAX_MARGIN));
+        !self.is_low() && self.fits(bytes.saturating_add(margin), disk, path)
     }
 
     /// Checks whether a client may write `bytes`.

@@ -206,6 +206,14 @@ impl LeaderEpochCache {
         })
     }
 
+    /// Adds the epochs of records before the first one.
+    pub(crate) fn prepend(&mut self, earlier: &[EpochEntry]) {
+        let later = std::mem::take(&mut self.entries);
+        for entry in earlier.iter().chain(&later) {
+            self.assign(entry.epoch, entry.start_offset);
+        }
+    }
+
     /// Removes epochs that start at or after `end_offset`, the new log end offset.
     pub fn truncate_from_end(&mut self, end_offset: Offset) {
         let kept = self

@@ -59,6 +59,7 @@ mod page_tables;
 mod producer_replay;
 pub mod producer_state;
 mod recovery;
+pub mod refill;
 pub mod scan;
 pub mod scrub;
 mod segment;

@@ -3,6 +3,7 @@
 //! ```text
 //! topic-partition/  00000000000000000042.{log,index,timeindex,txnindex,snapshot}  leader-epoch-checkpoint  partition.metadata
 //! suffixes          .N.deleted (to be removed), .cleaned (being written by the cleaner), .swap (complete, about to replace old segments)
+//!                   .download (being copied from the bucket)
 //! directories       topic-partition.<32 hex digits>-delete, -stray, -future, -moving, -moved
 //! ```
 
@@ -72,14 +73,17 @@ pub enum FileState {
     Deleted,
     Cleaned,
     Swap,
+    /// Not `Cleaned`, because a start would take it for a part of a repair that runs meanwhile.
+    Download,
 }
 
 impl FileState {
-    pub const ALL: [FileState; 4] = [
+    pub const ALL: [FileState; 5] = [
         FileState::Live,
         FileState::Deleted,
         FileState::Cleaned,
         FileState::Swap,
+        FileState::Download,
     ];
 
     pub fn suffix(self) -> &'static str {
@@ -88,6 +92,7 @@ impl FileState {
             FileState::Deleted => ".deleted",
             FileState::Cleaned => ".cleaned",
             FileState::Swap => ".swap",
+            FileState::Download => ".download",
         }
     }
 }
@@ -124,10 +129,15 @@ impl SegmentFile {
 
     /// `None` if this is not a segment's file.
     pub fn parse(name: &str) -> Option<Self> {
-        let (name, state) = [FileState::Deleted, FileState::Cleaned, FileState::Swap]
-            .into_iter()
-            .find_map(|state| Some((name.strip_suffix(state.suffix())?, state)))
-            .unwrap_or((name, FileState::Live));
+        let (name, state) = [
+            FileState::Deleted,
+            FileState::Cleaned,
+            FileState::Swap,
+            FileState::Download,
+        ]
+        .into_iter()
+        .find_map(|state| Some((name.strip_suffix(state.suffix())?, state)))
+        .unwrap_or((name, FileState::Live));
         let (digits, extension) = name.split_once('.')?;
         let numbered = extension
             .split_once('.')

@@ -19,6 +19,7 @@ mod owner;
 mod pace;
 mod point;
 mod read;
+mod refill;
 pub mod restore;
 pub mod store;
 mod troubles;
@@ -129,6 +130,7 @@ impl Tier {
             task("oldest-restore-point").keep_running(|| self.clone().follow_oldest_point()),
             task("deleted-topics").keep_running(|| self.clone().keep_deleting_topics()),
             task("bucket-watch").keep_running(|| self.clone().raise_concerns()),
+            task("refill").keep_running(|| self.clone().refill()),
         );
     }
 

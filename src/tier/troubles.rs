@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 use crate::format::names::{Folder, Object};
 use klamm_base::ids::{Offset, TopicPartition};
@@ -11,6 +12,9 @@ use klamm_base::time::Mono;
 /// The most bad objects that are remembered, in all and of one partition.
 const MAX_BAD: usize = 10_000;
 const MAX_BAD_OF_PARTITION: usize = 100;
+const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const LASTING: Duration = Duration::from_secs(2);
 
 /// An object whose records cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +48,17 @@ pub struct Troubles {
 }
 
 impl Failing {
+    /// Whether the next attempt must wait. The pause grows with the duration of the failure.
+    pub fn is_pausing(&self, now: Mono) -> bool {
+        let pause = self.last.since(self.since);
+        now.since(self.last) < pause.clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
+    }
+
+    /// Whether it has outlasted a change of leader.
+    pub fn is_lasting(&self, now: Mono) -> bool {
+        now.since(self.since) >= LASTING
+    }
+
     /// Returns whether the cause is new.
     pub fn note(known: &mut Option<Self>, why: String, now: Mono) -> bool {
         let is_new = known.as_ref().is_none_or(|known| known.why != why);

@@ -8,6 +8,7 @@ mod objects;
 mod points;
 mod reads;
 mod real_server;
+mod refill;
 mod replicas;
 mod restore;
 mod retention;

@@ -172,10 +172,11 @@ fn uploads_are_stopped_or_dropped_as_in_kafka() {
     assert_reads(&mut site.client, "t", 0..8);
     assert_eq!(site.offset("t", LAST_UPLOADED), 4);
 
+    // Unlike in Kafka, the records return to the disk.
+    site.await_offset("t", EARLIEST_LOCAL, 0);
     site.at.ok("topic alter t --config remote.storage.enable=false --config remote.log.delete.on.disable=true");
-    site.await_offset("t", EARLIEST, 5);
     await_objects(&directory, "", 0);
-    assert_reads(&mut site.client, "t", 5..8);
+    assert_reads(&mut site.client, "t", 0..8);
 }
 
 #[test]

@@ -42,6 +42,11 @@ impl TopicConfig {
         self.is_uploaded() && !self.cleanup_compact && self.has_shorter_local_retention()
     }
 
+    /// Whether replicas download the records that are only in the bucket (decision 0064).
+    pub fn is_refilled(&self) -> bool {
+        !self.has_shorter_local_retention() && !self.cleanup_compact && !self.drops_uploads
+    }
+
     fn has_shorter_local_retention(&self) -> bool {
         let keeps_all = !self.cleanup_delete;
         let is_shorter =
@@ -115,6 +120,14 @@ pub fn refusal(
     if before.has_remote_storage && !after.has_remote_storage && !after.deletes_on_disable {
         return Some(
             "It is invalid to disable remote storage without deleting remote data. To keep it and stop the uploads, set remote.log.copy.disable=true. To delete it, also set remote.log.delete.on.disable=true.",
+        );
+    }
+    // The owner of a tiered or paused topic has chosen to keep records only in the bucket.
+    let is_chosen =
+        before.has_shorter_local_retention() || before.is_copy_disabled || after.is_copy_disabled;
+    if has_released && after.drops_uploads && !before.drops_uploads && !is_chosen {
+        return Some(
+            "Some records of this topic are only in the bucket, and this change would delete them. The nodes are downloading them: check `klamm cluster status`, and try again later. A restored cluster must first run `klamm cluster bucket --take-over`. To give these records up, also set remote.log.copy.disable=true.",
         );
     }
     (has_released && after.cleanup_compact && !before.cleanup_compact).then_some(

@@ -128,6 +128,13 @@ impl Fetchers {
         emptied.map(|(_, key)| key).collect()
     }
 
+    /// See [`Fetcher::report_start`]. Returns the fetcher of the partition.
+    pub fn report_start(&self, id: PartitionId) -> Option<FetcherKey> {
+        let key = *self.topics.get(&id.0)?.get(&id.1)?;
+        self.by_key[&key].lock().report_start(id);
+        Some(key)
+    }
+
     /// Takes a partition from a fetcher. Returns whether it was the last one.
     fn leave(&self, key: &FetcherKey, id: PartitionId) -> bool {
         let mut fetcher = self.by_key[key].lock();

@@ -326,6 +326,13 @@ impl Fetcher {
         true
     }
 
+    /// Tells the leader about a log start offset that has changed without an answer of the leader.
+    pub fn report_start(&mut self, id: PartitionId) {
+        if self.followed.contains_key(&id) {
+            self.changed.insert(id);
+        }
+    }
+
     /// No longer follows a partition. Returns whether it did.
     pub fn forget(&mut self, id: PartitionId) -> bool {
         let Some(mut followed) = self.followed.remove(&id) else {

@@ -293,6 +293,11 @@ impl IsrTracker {
         alive.fold(own, |lowest, follower| lowest.min(follower.log_start))
     }
 
+    /// Whether every follower has reported a log start offset that is not above `offset`.
+    pub fn all_start_by(&self, offset: Offset) -> bool {
+        (self.followers.iter()).all(|follower| (0..=offset).contains(&follower.log_start))
+    }
+
     pub fn highest_log_start(&self) -> Offset {
         let starts = self.followers.iter().map(|follower| follower.log_start);
         starts.max().unwrap_or(0)

@@ -48,7 +48,7 @@ pub(super) struct Offsets {
 impl Offsets {
     pub(super) fn of(log: &Log) -> Self {
         Self {
-            log_start: log.log_start_offset(),
+            log_start: log.followers_start(),
             high_watermark: log.high_watermark(),
             log_end: log.log_end_offset(),
         }

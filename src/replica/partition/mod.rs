@@ -16,6 +16,7 @@ mod nearby;
 mod observation;
 mod offsets;
 mod read;
+mod refill;
 mod replicate;
 mod report;
 mod role;

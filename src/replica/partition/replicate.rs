@@ -171,6 +171,12 @@ impl Partition {
             });
         }
         let mut read = self.start_follower_read(log, None);
+        // A log that ends where this one starts has not been compared with it, and may have other records.
+        if progress.offset > log.log_start_offset()
+            || (followers.tracker.in_sync_with(progress.offset)).any(|id| id == from.id)
+        {
+            read.log_start_offset = log.followers_start();
+        }
         read.purged_to = purged_to.filter(|_| !is_held);
         let bound = if is_held { request.offset } else { log_end };
         let plan = plan(log, request, bound, &read);

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use tracing::{error, warn};
 
 use super::Partition;
+use super::role::Leadership;
 use crate::uploaded::UploadedRange;
 use klamm_base::ErrorCode;
 use klamm_base::config::topic::TopicConfig;
@@ -50,6 +51,8 @@ pub struct UploadState {
     /// See [`Log::purged_to`]; 0 if the log is not compacted.
     pub purged_to: Offset,
     pub has_released: bool,
+    /// All replicas are known to have all readable records on their disks.
+    pub is_on_all_disks: bool,
     pub applies_retention: bool,
     /// See [`Log::is_damaged`].
     pub is_damaged: bool,
@@ -59,7 +62,12 @@ pub struct UploadState {
 
 /// Differs whenever the [`UploadState`] may need another decision, and is much cheaper to read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct UploadStamp([i64; 10]);
+pub struct UploadStamp([i64; 11]);
+
+fn is_on_all_disks(log: &Log, leadership: &Leadership) -> bool {
+    let (start, followers) = (log.log_start_offset(), leadership.followers.as_ref());
+    start == log.partition_start() && followers.is_none_or(|it| it.tracker.all_start_by(start))
+}
 
 /// Whether the log lacks the last uploaded record, or has another one in its place.
 fn differs(log: &Log) -> bool {
@@ -194,6 +202,7 @@ impl Partition {
                 0
             },
             has_released: log.has_released(),
+            is_on_all_disks: is_on_all_disks(log, leadership),
             applies_retention: log.applies_retention(),
             is_damaged: log.is_damaged(),
             cut: log.cut().cloned(),
@@ -203,10 +212,11 @@ impl Partition {
     /// `None` unless this broker leads. May wait for the disk.
     pub fn upload_stamp(&self) -> Option<UploadStamp> {
         let state = self.state.lock();
-        let leader_epoch = state.role.leadership().ok()?.leader_epoch;
+        let leadership = state.role.leadership().ok()?;
         let log = state.log.as_ref()?;
         Some(UploadStamp([
-            leader_epoch.into(),
+            leadership.leader_epoch.into(),
+            (log.has_released() && is_on_all_disks(log, leadership)).into(),
             log.log_start_offset(),
             log.last_stable_offset(),
             log.high_watermark(),

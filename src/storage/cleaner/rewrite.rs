@@ -53,13 +53,7 @@ pub(crate) fn rewrite<T, E: From<CleanError>>(
 ) -> Result<(), E> {
     let created = Segment::create_cleaned(old[0].home(), old[0].base_offset(), now);
     let new = created.map_err(|error| write_error(error, view))?;
-    let mut output = Output {
-        view,
-        new: &new,
-        bytes: Vec::new(),
-        batches: Vec::new(),
-        now,
-    };
+    let mut output = Output::new(view, &new, now);
     // After the replacement has started, the new segment may hold the only copy of the records.
     let mut is_needed = false;
     let result = fill(&mut output).and_then(|filled| {
@@ -96,7 +90,17 @@ pub(crate) struct Output<'a> {
     now: TimestampMs,
 }
 
-impl Output<'_> {
+impl<'a> Output<'a> {
+    pub fn new(view: &'a CleanerView, new: &'a Arc<Segment>, now: TimestampMs) -> Self {
+        Self {
+            view,
+            new,
+            bytes: Vec::new(),
+            batches: Vec::new(),
+            now,
+        }
+    }
+
     /// Records a batch that was appended to `bytes`.
     pub fn add(&mut self, header: BatchHeader) -> Result<(), CleanError> {
         if relative_offset(header.last_offset(), self.new.base_offset()).is_none() {
@@ -116,7 +120,7 @@ impl Output<'_> {
         added.map_err(|error| write_error(error, self.view))
     }
 
-    fn flush(&mut self) -> Result<(), CleanError> {
+    pub fn flush(&mut self) -> Result<(), CleanError> {
         if self.new.size() + self.bytes.len() as u64 > i32::MAX as u64 {
             return Err(self.unfit(BadReason::TooLarge));
         }
@@ -152,7 +156,7 @@ impl Output<'_> {
 
 /// Classifies a write error. A missing file is no disk error if the log was deleted meanwhile and
 /// its directory renamed or removed.
-fn write_error(error: FileError, view: &CleanerView) -> CleanError {
+pub(crate) fn write_error(error: FileError, view: &CleanerView) -> CleanError {
     match error {
         FileError::Io { source, .. }
             if source.kind() == io::ErrorKind::NotFound && view.is_outdated() =>

@@ -68,7 +68,7 @@ impl Loader<'_> {
         }
         for (file, entry) in &files {
             let goes = match file.state {
-                FileState::Deleted | FileState::Cleaned => true,
+                FileState::Deleted | FileState::Cleaned | FileState::Download => true,
                 FileState::Swap => file.base_offset >= first_cleaned,
                 FileState::Live => {
                     is_orphan(file)

@@ -25,6 +25,7 @@ mod offsets;
 mod producer_limit;
 mod read;
 mod rebuilding;
+mod refilling;
 mod replicate;
 mod retention;
 mod retries;

@@ -6,6 +6,7 @@
 //! - compaction removes no tombstone or marker that the bucket lacks
 //! - until a [`Cut`] is uploaded, nothing that has happened after it removes a record before it
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::Log;
@@ -127,6 +128,23 @@ impl Log {
     /// Whether some records may be only in the bucket.
     pub fn has_released(&self) -> bool {
         self.log_start_offset().max(self.released_to()) > self.partition_start()
+    }
+
+    /// The offsets that this replica should download; `None` if it lacks none, or should not have them.
+    pub fn to_refill(&self) -> Option<Range<Offset>> {
+        let offsets = self.partition_start()..self.log_start_offset();
+        // Otherwise, the leader has yet to close the gap after the uploads.
+        let is_uploaded = offsets.end <= self.uploaded_to();
+        (self.config.is_refilled() && is_uploaded && !offsets.is_empty()).then_some(offsets)
+    }
+
+    /// The offset below which followers delete their records. They may be further with their downloads.
+    pub fn followers_start(&self) -> Offset {
+        if self.config.is_refilled() {
+            self.partition_start()
+        } else {
+            self.log_start_offset()
+        }
     }
 
     /// Whether records are deleted by a commit of `deleted_before`. Raising the log start offset alone would

@@ -21,6 +21,15 @@ impl Segment {
         Self::create_as(FileState::Cleaned, home, base_offset, 0, now)
     }
 
+    /// The same for records from the bucket.
+    pub(crate) fn create_download(
+        home: &Arc<LogHome>,
+        base_offset: Offset,
+        now: TimestampMs,
+    ) -> Result<Arc<Self>, FileError> {
+        Self::create_as(FileState::Download, home, base_offset, 0, now)
+    }
+
     /// Completes the segment and makes its files and their names durable. `modified` is the last
     /// write time of the replaced segments; retention uses it for records without timestamps.
     pub(crate) fn finish_cleaned(&self, modified: TimestampMs) -> Result<(), FileError> {

@@ -16,6 +16,8 @@ pub(crate) struct Stamp {
     pub generation: u32,
     pub size: u64,
     is_sealed: bool,
+    /// How often its transaction index was replaced.
+    corrections: u32,
 }
 
 /// A segment in its new directory, and the contents that the caller must write to its index files.
@@ -32,6 +34,7 @@ impl Segment {
             generation: self.generation(),
             size: self.size(),
             is_sealed: self.sealed.load(Ordering::Relaxed),
+            corrections: self.transactions().corrections(),
         }
     }
 

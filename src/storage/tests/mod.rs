@@ -20,6 +20,7 @@ mod model;
 mod moves;
 mod order;
 mod reading;
+mod refill;
 mod set_aside;
 mod space;
 mod times;

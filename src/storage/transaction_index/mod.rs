@@ -96,6 +96,7 @@ pub struct TransactionIndex {
     entries: u64,
     /// `last_offset` of the last entry that this process has appended. Entries in the file may be damaged.
     last_offset: Option<Offset>,
+    corrections: u32,
     /// The file, opened by [`Self::prepare_to_append`].
     prepared: Option<Arc<dyn DiskFile>>,
 }
@@ -110,6 +111,7 @@ impl TransactionIndex {
             start_offset,
             entries: file_len / ENTRY_LEN as u64,
             last_offset: None,
+            corrections: 0,
             prepared: None,
         }
     }
@@ -267,7 +269,13 @@ impl TransactionIndex {
         let bytes: Vec<u8> = all.iter().flat_map(AbortedTxn::encode).collect();
         (disk.replace(&self.path, &bytes)).map_err(FileError::io("write", &self.path))?;
         (self.entries, self.last_offset, self.prepared) = (all.len() as u64, None, None);
+        self.corrections = self.corrections.wrapping_add(1);
         Ok(())
+    }
+
+    /// How often this process has [replaced](Self::replace) the entries.
+    pub(crate) fn corrections(&self) -> u32 {
+        self.corrections
     }
 
     /// All entries; for tools.

@@ -77,6 +77,8 @@ pub fn released_to(state: &UploadState, end: Offset) -> Offset {
     let before = state.uploads.as_ref().map_or(0, |it| it.released_to);
     let wanted = if state.config.is_tiered() {
         end
+    } else if state.is_on_all_disks {
+        return 0;
     } else if state.has_released {
         state.local_start
     } else {
@@ -121,6 +123,7 @@ pub fn due(state: &UploadState, at: Circumstances) -> Due {
     due.releases = is_served && released_to(state, manifest.end) > released;
     due.lists = is_served && state.local_start > manifest.end;
     due.revises = (config.is_uploaded() && manifest.is_compacted != is_compacted(state))
+        || (is_served && released_to(state, manifest.end) < released)
         || (manifest.entries > 0 && start_of(state, manifest.is_compacted) > manifest.start)
         || (is_served
             && manifest.start.max(state.deleted_before) < state.local_start

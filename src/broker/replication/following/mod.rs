@@ -94,6 +94,16 @@ impl Following {
         self.change(|fetchers| fetchers.forget(topic));
     }
 
+    /// Tells the leader that this replica has downloaded earlier records.
+    pub fn report_start(&self, topic: TopicId, partition: i32) {
+        self.change(|fetchers| {
+            fetchers
+                .report_start((topic, partition))
+                .into_iter()
+                .collect()
+        });
+    }
+
     /// Changes the fetchers, and wakes the tasks of those that `change` returns.
     fn change(&self, change: impl FnOnce(&mut Fetchers) -> BTreeSet<FetcherKey>) {
         let mut fetchers = self.fetchers.lock();
