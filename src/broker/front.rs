@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use crate::api::session::Session;
 use crate::bucket::Bucket;
 use crate::links::Links;
+use crate::restores::Restores;
 use klamm_base::config::TopicConfig;
 use klamm_protocol::front::{ForwardHttpRequest, ForwardHttpResponse};
 use klamm_protocol::record::validate::{Refusal, Validated};
@@ -36,4 +37,5 @@ pub struct Front {
     pub schemas: OnceLock<Schemas>,
     pub links: OnceLock<Links>,
     pub bucket: OnceLock<Box<dyn Bucket>>,
+    pub restores: OnceLock<Box<dyn Restores>>,
 }

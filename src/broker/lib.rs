@@ -12,6 +12,7 @@ pub mod links;
 pub mod membership;
 pub mod replication;
 pub mod response_memory;
+pub mod restores;
 pub mod server;
 pub mod transactions;
 pub mod upkeep;

@@ -88,7 +88,7 @@ pub async fn known_bounds(
         .flatten()
         .map(|(partition, ())| partition)
         .collect();
-    let ask = |spec| client.list_offsets(with(&led, spec), IsolationLevel::ReadUncommitted);
+    let ask = |spec| client.list_available_offsets(with(&led, spec));
     let (earliest, latest) = tokio::try_join!(ask(OffsetSpec::Earliest), ask(OffsetSpec::Latest))?;
     let both = earliest.into_iter().filter_map(|(partition, earliest)| {
         let earliest = earliest.ok()?.offset;

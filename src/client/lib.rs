@@ -44,6 +44,7 @@ pub mod records;
 pub mod redrive;
 pub mod registered;
 pub mod registry;
+pub mod restores;
 pub mod retry;
 pub mod share;
 pub mod status;

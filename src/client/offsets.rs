@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -17,6 +18,9 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_network::connection::Connection;
+
+/// A new leader returns OFFSET_NOT_AVAILABLE, too, until its followers have fetched.
+const NEW_LEADER_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +72,26 @@ impl Client {
     ) -> Result<PerPartition<FoundOffset>, ClientError> {
         self.ask_leaders(wanted, async |connection, wanted| {
             ask(connection, wanted, isolation).await
+        })
+        .await
+    }
+
+    /// The same for an overview, which does not wait for a topic that is being restored. Its partitions fail with
+    /// POLICY_VIOLATION.
+    pub(crate) async fn list_available_offsets(
+        &self,
+        wanted: Vec<(TopicPartition, OffsetSpec)>,
+    ) -> Result<PerPartition<FoundOffset>, ClientError> {
+        let began = Instant::now();
+        self.ask_leaders(wanted, async |connection, wanted| {
+            let mut found = ask(connection, wanted, IsolationLevel::ReadUncommitted).await?;
+            if began.elapsed() > NEW_LEADER_PATIENCE {
+                let lasting = found
+                    .values_mut()
+                    .filter(|it| **it == Err(ErrorCode::OffsetNotAvailable));
+                lasting.for_each(|it| *it = Err(ErrorCode::PolicyViolation));
+            }
+            Ok(found)
         })
         .await
     }

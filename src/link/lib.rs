@@ -87,6 +87,11 @@ impl Links {
         links
     }
 
+    /// A client of this cluster, with the rights of the node.
+    pub fn client(&self) -> Client {
+        self.own.another()
+    }
+
     fn entrances(self: &Arc<Self>, shared: &Shared) -> links::Links {
         let stopping = ErrorCode::NotController.code();
         let [alter, describe, claimant, forward] = [(); 4].map(|()| Arc::downgrade(self));

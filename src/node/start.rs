@@ -329,6 +329,7 @@ impl Start {
         let upkeep = stages::start_upkeep(&broker)?;
         broker.wait_for_published_protection().await;
         let listening = early.unwrap_or_else(serve);
+        tier.use_client(listening.links.client());
         let _ = self.observed.set(observe::Observed {
             broker: broker.clone(),
             links: listening.links.clone(),

@@ -21,6 +21,7 @@ pub mod record;
 pub mod repair;
 pub mod replicas;
 pub mod replication;
+pub mod restores;
 pub mod schema_ids;
 pub mod shape;
 pub mod share;

@@ -15,6 +15,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, Message, Request, VersionRa
 use super::codec::{ApiMessage, ApiRequest, CodecError, refused};
 use super::links;
 use super::peer;
+use super::restores::{self, RestoreTopicRequest};
 use super::shape;
 use super::supplement::{DeleteGroupsResponse, DescribeLogDirsResponse};
 
@@ -27,6 +28,9 @@ pub fn decode_request<R: ApiRequest>(version: i16, mut body: Bytes) -> Result<R,
     }
     if links::FROM_COMMANDS.contains(&R::KEY) && body.len() > links::MAX_REQUEST_BYTES {
         return Err(refused("a request about links is too large"));
+    }
+    if R::KEY == RestoreTopicRequest::KEY && body.len() > restores::MAX_REQUEST_BYTES {
+        return Err(refused("a request to restore a topic is too large"));
     }
     R::read(&mut body, version)
 }

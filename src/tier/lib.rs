@@ -22,6 +22,7 @@ mod read;
 mod refill;
 pub mod restore;
 pub mod store;
+mod topic_restore;
 mod troubles;
 mod upload;
 mod yielding;
@@ -67,6 +68,7 @@ pub struct Tier {
     snapshots: Mutex<Snapshots>,
     points: Points,
     started: Instant,
+    topic_restores: topic_restore::TopicRestores,
     runtime: tokio::runtime::Handle,
     stop: CancellationToken,
 }
@@ -105,10 +107,12 @@ impl Tier {
             snapshots: Mutex::default(),
             points: Points::default(),
             started: Instant::now(),
+            topic_restores: Default::default(),
             runtime: tokio::runtime::Handle::current(),
             stop: stop.clone(),
         });
         tier.attach();
+        tier.attach_restores();
         let running = stop.clone().run_until_cancelled_owned(tier.clone().run());
         spawn_vital("bucket", tasks.track_future(running));
         tier
@@ -131,6 +135,7 @@ impl Tier {
             task("deleted-topics").keep_running(|| self.clone().keep_deleting_topics()),
             task("bucket-watch").keep_running(|| self.clone().raise_concerns()),
             task("refill").keep_running(|| self.clone().refill()),
+            task("topic-restores").keep_running(|| self.clone().restore_topics()),
         );
     }
 

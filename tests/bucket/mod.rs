@@ -13,6 +13,7 @@ mod replicas;
 mod restore;
 mod retention;
 mod stores;
+mod topic_restore;
 mod trust;
 
 use std::collections::BTreeSet;

@@ -7,6 +7,8 @@ use crate::ids::{ProducerId, TimestampMs};
 /// What the partitions of a topic need to know about its link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mirror {
+    /// The records come from the backup, and `link` is empty.
+    pub is_restore: bool,
     pub link: Arc<str>,
     pub state: MirrorState,
     /// Lower producer ids may also belong to producers of the source.

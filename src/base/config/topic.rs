@@ -34,6 +34,11 @@ impl TopicConfig {
         (self.mirror.as_ref()).filter(|it| it.state != MirrorState::Promoted)
     }
 
+    /// Whether `klamm topic restore` is still copying the topic.
+    pub fn is_being_restored(&self) -> bool {
+        self.mirror.as_ref().is_some_and(|it| it.is_restore)
+    }
+
     /// Maximum age of the active segment (`LogConfig.maxSegmentMs`). The active segment is not
     /// compacted, so klamm must close it before its records exceed `max.compaction.lag.ms`.
     pub fn max_segment_ms(&self) -> i64 {

@@ -47,6 +47,7 @@ pub enum Kind {
     TopicCreated,
     PartitionsAdded,
     TopicDeleted,
+    TopicRestored,
     ConfigChanged,
     UserChanged,
     UserDeleted,
@@ -89,8 +90,8 @@ impl Kind {
             | MoveCancelled | DiskMoveBegun | DiskMoveEnded | DiskMoveCancelled | Unknown => {
                 Part::Partitions
             }
-            TopicCreated | PartitionsAdded | TopicDeleted | ConfigChanged | UserChanged
-            | UserDeleted | QuotaChanged | AclCreated | AclDeleted | OffsetsReset
+            TopicCreated | PartitionsAdded | TopicDeleted | TopicRestored | ConfigChanged
+            | UserChanged | UserDeleted | QuotaChanged | AclCreated | AclDeleted | OffsetsReset
             | OffsetsDeleted | GroupDeleted | LinkChanged | MirrorChanged => Part::Changes,
             GroupRebalance | MemberRemoved => Part::Groups,
         }

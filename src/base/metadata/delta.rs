@@ -63,7 +63,9 @@ impl MetadataDelta {
                 })
                 .map(|(index, _)| index)
                 .collect();
-            if old.links().mirror(topic.id) != new.links().mirror(topic.id) {
+            if old.links().mirror(topic.id) != new.links().mirror(topic.id)
+                || old.restore_of(topic.id) != new.restore_of(topic.id)
+            {
                 delta
                     .configs
                     .insert(ConfigResource::topic(topic.name.clone()));

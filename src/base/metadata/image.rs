@@ -16,11 +16,13 @@ use super::configs::{ConfigMap, ConfigResource, ConfigsImage, ResourceType};
 use super::defaults::{NodeDefaults, PublishedDefaults};
 use super::features::KLAMM_VERSION;
 use super::links::{LinksImage, MirrorTopic};
+use super::restores::TopicRestore;
 use super::schema_ids::SchemaIds;
+use super::sorted_map::SortedMap;
 use super::topics::{TopicImage, TopicsImage};
 use super::uploads::{BucketImage, Claim};
 use crate::config::def::balance::CORDONED_LOG_DIRS;
-use crate::config::mirror::Mirror;
+use crate::config::mirror::{Mirror, MirrorState};
 use crate::ids::{BrokerId, Offset, ProducerId, TimestampMs, TopicId};
 
 /// Facts that were decided at the first start of the cluster.
@@ -50,6 +52,7 @@ pub struct MetadataImage {
     pub(super) balance: BalanceImage,
     pub(super) schema_ids: SchemaIds,
     pub(super) links: LinksImage,
+    pub(super) restores: SortedMap<TopicId, Arc<TopicRestore>>,
     pub(super) bucket: BucketImage,
     pub(super) shared_producer_ids: ProducerId,
     pub(super) next_producer_id: ProducerId,
@@ -74,6 +77,7 @@ impl Default for MetadataImage {
             balance: BalanceImage::default(),
             schema_ids: SchemaIds::default(),
             links: LinksImage::default(),
+            restores: SortedMap::default(),
             bucket: BucketImage::default(),
             shared_producer_ids: 0,
             next_producer_id: 0,
@@ -230,10 +234,30 @@ impl MetadataImage {
         mirror.filter(|it| !it.is_promoted())
     }
 
-    /// `None` if the topic has never been a mirror.
+    /// Also for a complete restore.
+    pub fn restore_of(&self, topic: TopicId) -> Option<&Arc<TopicRestore>> {
+        self.restores.get(&topic)
+    }
+
+    pub fn running_restores(&self) -> impl Iterator<Item = (TopicId, &Arc<TopicRestore>)> {
+        let running = self.restores.iter().filter(|(_, it)| !it.is_complete());
+        running.map(|(id, restore)| (*id, restore))
+    }
+
+    /// `None` if the topic has never been a mirror. During its restore, a topic is a mirror of the backup.
     pub fn mirror_role(&self, topic: &str) -> Option<Mirror> {
-        let mirror = self.links.mirror(self.topics.id_of(topic)?)?;
+        let id = self.topics.id_of(topic)?;
+        if self.restore_of(id).is_some_and(|it| !it.is_complete()) {
+            return Some(Mirror {
+                is_restore: true,
+                link: "".into(),
+                state: MirrorState::Mirroring,
+                lowest_producer_id: 0,
+            });
+        }
+        let mirror = self.links.mirror(id)?;
         Some(Mirror {
+            is_restore: false,
             link: mirror.link.clone(),
             state: mirror.state,
             lowest_producer_id: self.shared_producer_ids,

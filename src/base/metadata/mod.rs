@@ -22,6 +22,7 @@ mod partition;
 mod record;
 mod record_codec;
 mod replay;
+pub mod restores;
 pub mod schema_ids;
 pub mod snapshot;
 pub mod sorted_map;

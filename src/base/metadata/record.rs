@@ -17,6 +17,7 @@ use super::configs::ConfigResource;
 use super::defaults::NodeDefaults;
 use super::links::{Link, MirrorTopic};
 use super::partition::{PartitionChange, PartitionRegistration};
+use super::restores::TopicRestore;
 use super::uploads::Claim;
 use crate::ids::{BrokerId, ProducerId, TimestampMs, TopicId};
 
@@ -95,6 +96,11 @@ pub enum MetadataRecord {
     MirrorTopic {
         topic_id: TopicId,
         mirror: Arc<MirrorTopic>,
+    },
+    /// Needs level 3 of `klamm.version`.
+    TopicRestore {
+        topic_id: TopicId,
+        restore: Arc<TopicRestore>,
     },
     /// Needs level 2 of `klamm.version`.
     BucketClaim(Arc<Claim>),

@@ -113,6 +113,14 @@ impl MetadataImage {
                     .insert(ConfigResource::topic(topic.name.clone()));
                 self.links.set_mirror(*topic_id, mirror);
             }
+            MetadataRecord::TopicRestore { topic_id, restore } => {
+                let topic = self.topics.by_id(*topic_id);
+                let topic = topic.ok_or(ReplayError::UnknownTopic(*topic_id))?;
+                delta
+                    .configs
+                    .insert(ConfigResource::topic(topic.name.clone()));
+                self.restores.insert(*topic_id, restore.clone());
+            }
             MetadataRecord::BucketClaim(claim) => {
                 self.bucket.set_claim(claim);
                 delta.defaults = true;
@@ -182,6 +190,7 @@ impl MetadataImage {
                 delta.deleted_topics.insert(*topic_id);
                 self.balance.forget_topic(*topic_id);
                 self.links.forget_topic(*topic_id);
+                self.restores.remove(topic_id);
                 let topic = self
                     .topics
                     .remove_topic(*topic_id)

@@ -111,6 +111,10 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         let mirror = mirror.clone();
         MetadataRecord::MirrorTopic { topic_id, mirror }
     });
+    let restores = image.restores.iter().map(|(topic_id, restore)| {
+        let (topic_id, restore) = (*topic_id, restore.clone());
+        MetadataRecord::TopicRestore { topic_id, restore }
+    });
     let claim = image
         .bucket
         .claim()
@@ -171,6 +175,7 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         .chain(shared_ids)
         .chain(links)
         .chain(mirrors)
+        .chain(restores)
         .chain(claim)
         .chain(deleted)
         .chain(schema_ids)

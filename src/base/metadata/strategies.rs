@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::access::*;
 use super::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove};
 use super::links::{Link, Login, MirrorState, MirrorTopic, Patterns};
+use super::restores::TopicRestore;
 use super::testing::*;
 use super::uploads::{Claim, Hold, ManifestSummary, OldestEntry, UploadName, Uploads};
 use super::*;
@@ -332,6 +333,8 @@ pub fn any_record() -> impl Strategy<Value = MetadataRecord> {
         any::<i64>().prop_map(|below| MetadataRecord::SharedProducerIds { below }),
         (any_text(), prop::option::of(any_link()))
             .prop_map(|(name, link)| MetadataRecord::Link { name, link }),
+        (any_uuid(), any_restore())
+            .prop_map(|(topic_id, restore)| MetadataRecord::TopicRestore { topic_id, restore }),
         (any::<u128>(), any_mirror()).prop_map(|(id, mirror)| MetadataRecord::MirrorTopic {
             topic_id: Uuid::from_u128(id),
             mirror
@@ -539,6 +542,30 @@ fn any_link() -> impl Strategy<Value = Arc<Link>> {
             })
         },
     )
+}
+
+fn any_restore() -> impl Strategy<Value = Arc<TopicRestore>> {
+    let ends = prop::collection::vec(any::<i64>(), 0..4);
+    let pending = prop::collection::btree_set(any::<i32>(), 0..4);
+    (
+        any_text(),
+        any_uuid(),
+        any::<i64>(),
+        ends,
+        pending,
+        any::<bool>(),
+    )
+        .prop_map(|(source, source_id, at_ms, ends, pending, has_offsets)| {
+            Arc::new(TopicRestore {
+                source,
+                source_id,
+                at_ms,
+                last_snapshot: at_ms / 3,
+                ends,
+                pending,
+                has_offsets,
+            })
+        })
 }
 
 fn any_mirror() -> impl Strategy<Value = Arc<MirrorTopic>> {

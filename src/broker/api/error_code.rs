@@ -13,6 +13,7 @@ use klamm_protocol::links::{AlterLinksResponse, DescribeLinksResponse};
 use klamm_protocol::node_state::DescribeNodeResponse;
 use klamm_protocol::peer::*;
 use klamm_protocol::repair::ReadReplicaResponse;
+use klamm_protocol::restores::{DescribeRestoreResponse, RestoreTopicResponse};
 use klamm_protocol::share::{
     DescribeShareGroupOffsetsResponse, ShareAcknowledgeResponse, ShareFetchResponse,
 };
@@ -128,6 +129,8 @@ first_errors! {
     BackupStepResponse: own;
     ListBackupsResponse: own;
     RunBackupResponse: own;
+    RestoreTopicResponse: own;
+    DescribeRestoreResponse: own;
     DescribeEventsResponse: own;
     CopyEventsResponse:;
     PeerHelloResponse: own;

@@ -27,6 +27,7 @@ pub(super) mod requests {
         QuorumMessageRequest,
     };
     pub use klamm_protocol::repair::ReadReplicaRequest;
+    pub use klamm_protocol::restores::{DescribeRestoreRequest, RestoreTopicRequest};
     pub use klamm_protocol::share::{
         DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
     };
@@ -178,6 +179,8 @@ macro_rules! each_api {
         BackupStep(BackupStepRequest) 0..=0 => cluster::bucket::step [access: Nodes];
         ListBackups(ListBackupsRequest) 0..=0 => cluster::bucket::list [access: Commands] [needs Describe];
         RunBackup(RunBackupRequest) 0..=0 => cluster::bucket::run [access: Commands] [needs Alter];
+        RestoreTopic(RestoreTopicRequest) 0..=0 => cluster::restores::begin [access: Commands] [needs Alter];
+        DescribeRestore(DescribeRestoreRequest) 0..=0 => cluster::restores::describe [access: Commands] [needs Alter];
     } };
 }
 pub(super) use each_api;

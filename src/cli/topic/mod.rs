@@ -12,6 +12,7 @@ mod offsets;
 mod on_disk;
 mod reassign;
 mod replicate;
+mod restore;
 
 use clap::{Args, Subcommand};
 
@@ -61,6 +62,8 @@ enum TopicCommand {
     Copy(copy::Copy),
     /// Delete the oldest records of partitions, up to an offset
     DeleteRecords(delete_records::DeleteRecords),
+    /// Bring a topic back from the backup, as it was at an earlier time
+    Restore(restore::Restore),
 }
 
 pub fn run(args: TopicArgs) -> Result {
@@ -82,6 +85,7 @@ pub fn run(args: TopicArgs) -> Result {
             TopicCommand::Offsets(command) => command.run(client, format).await,
             TopicCommand::Copy(_) => unreachable!("it has been run"),
             TopicCommand::DeleteRecords(command) => command.run(client, format).await,
+            TopicCommand::Restore(command) => command.run(client, format).await,
         }
     })
 }

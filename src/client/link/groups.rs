@@ -23,6 +23,7 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, Offset, TopicId};
 use klamm_network::connection::{ClientError, Connection};
 use klamm_protocol::links::COPY_TAG;
+use klamm_protocol::restores::RESTORE_TAG;
 
 /// First version of OffsetFetch with `require_stable` (KIP-447).
 const STABLE: i16 = 7;
@@ -167,6 +168,24 @@ impl Client {
         group: &str,
         offsets: &[CopiedOffset],
     ) -> Result<Option<ErrorCode>, ClientError> {
+        self.commit_tagged(group, offsets, COPY_TAG).await
+    }
+
+    /// The same for a restored topic. The group may have members.
+    pub async fn commit_restored(
+        &self,
+        group: &str,
+        offsets: &[CopiedOffset],
+    ) -> Result<Option<ErrorCode>, ClientError> {
+        self.commit_tagged(group, offsets, RESTORE_TAG).await
+    }
+
+    async fn commit_tagged(
+        &self,
+        group: &str,
+        offsets: &[CopiedOffset],
+        tag: i32,
+    ) -> Result<Option<ErrorCode>, ClientError> {
         let topics = offsets
             .chunk_by(|a, b| a.topic_id == b.topic_id)
             .map(|same| {
@@ -186,7 +205,7 @@ impl Client {
             .with_group_id(group_id(group))
             .with_generation_id_or_member_epoch(-1)
             .with_topics(topics.collect())
-            .with_unknown_tagged_field(COPY_TAG, Default::default());
+            .with_unknown_tagged_field(tag, Default::default());
         let first_error = |response: &OffsetCommitResponse| {
             let mut rows = response.topics.iter().flat_map(|it| &it.partitions);
             rows.find_map(|it| it.error_code.err())

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::links;
+use crate::topics::restores::event_message;
 use klamm_base::events::{Event, Kind};
 use klamm_base::metadata::access::QuotaEntity;
 use klamm_base::metadata::{ConfigResource, MetadataImage, MetadataRecord, ResourceType};
@@ -72,6 +73,12 @@ impl Changes {
                     ),
                 };
                 self.note(Event::new(Kind::BucketClaimed, message));
+            }
+            MetadataRecord::TopicRestore { topic_id, restore } => {
+                let message = event_message(restore, before.restore_of(*topic_id).is_none());
+                if let Some((topic, message)) = before.topic_by_id(*topic_id).zip(message) {
+                    self.note_topic(Kind::TopicRestored, message, &topic.name);
+                }
             }
             MetadataRecord::MirrorTopic { topic_id, mirror } => {
                 if let Some(topic) = before.topic_by_id(*topic_id) {

@@ -39,6 +39,9 @@ use klamm_protocol::balance::{BalanceRequest, BalanceResponse};
 use klamm_protocol::bucket::{ChangeBucketRequest, ChangeBucketResponse};
 use klamm_protocol::links::{ChangeLinksRequest, ChangeLinksResponse};
 use klamm_protocol::replicas::{ReportReplicasRequest, ReportReplicasResponse};
+use klamm_protocol::restores::{
+    BeginRestoreRequest, BeginRestoreResponse, ReportRestoreRequest, ReportRestoreResponse,
+};
 use klamm_protocol::schema_ids::{KeepSchemaIdsRequest, KeepSchemaIdsResponse};
 use klamm_protocol::voters::{AlterVoterRequest, AlterVoterResponse};
 
@@ -339,6 +342,23 @@ impl ControllerHandle {
         &self,
         request: PublishDefaultsRequest,
     ) -> Result<PublishDefaultsResponse, ApiError> {
+        self.ask(request).await
+    }
+
+    pub async fn begin_restore(
+        &self,
+        request: BeginRestoreRequest,
+    ) -> Result<BeginRestoreResponse, ApiError> {
+        if let Some(why) = self.shared.peers.recall().objection() {
+            return Err(ApiError::new(ErrorCode::PolicyViolation, why));
+        }
+        self.ask(request).await
+    }
+
+    pub async fn report_restore(
+        &self,
+        request: ReportRestoreRequest,
+    ) -> Result<ReportRestoreResponse, ApiError> {
         self.ask(request).await
     }
 

@@ -7,3 +7,4 @@ pub(crate) mod create_topics;
 pub(crate) mod delete_topics;
 pub(crate) mod mirrors;
 pub(crate) mod replica_placement;
+pub(crate) mod restores;

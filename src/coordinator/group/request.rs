@@ -103,6 +103,8 @@ pub enum Sender {
     Repeating,
     /// A link of this cluster, which copies the offsets of its source.
     Link,
+    /// A node that restores a topic. The group may have members that read other topics.
+    Restore,
 }
 
 #[derive(Clone, Debug)]

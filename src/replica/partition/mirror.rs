@@ -166,6 +166,11 @@ pub(super) fn check_writable(log: &Log, batch: &BatchHeader) -> Result<(), Refus
     let Some(mirror) = &log.config().mirror else {
         return Ok(());
     };
+    if mirror.is_restore {
+        // Producers try again.
+        let message = "the topic is being restored from the backup";
+        return Err(Refusal::new(ErrorCode::NotEnoughReplicas, message));
+    }
     match mirror.state {
         MirrorState::Mirroring => {
             let message = read_only_message(&log.partition().topic, &mirror.link);

@@ -82,6 +82,9 @@ impl Partition {
         let leadership = state.role.check_epoch(asked.current_leader_epoch)?;
         let (leader_epoch, epoch_start) = (leadership.leader_epoch, leadership.epoch_start);
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if log.config().is_being_restored() {
+            return Err(ErrorCode::OffsetNotAvailable);
+        }
         let bound = match asked.isolation {
             Isolation::ReadUncommitted => log.high_watermark(),
             Isolation::ReadCommitted => log.last_stable_offset(),

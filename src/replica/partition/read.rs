@@ -148,6 +148,10 @@ impl Partition {
         request: &ReadRequest,
     ) -> Result<PartitionRead, ErrorCode> {
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if log.config().is_being_restored() {
+            // Consumers try again, and never take a part of the copy for the whole.
+            return Err(ErrorCode::ReplicaNotAvailable);
+        }
         if let Some(range) = self.uploaded_from(log, request.offset) {
             let mut read = self.start_read(log, None);
             let has_room = request.max_bytes > 0 || request.at_least_one_batch;

@@ -17,6 +17,7 @@ use crate::store::Objects;
 use klamm_base::config::{Overrides, Settings, TopicConfig};
 use klamm_base::coordinator_topics::has_progress_of_groups;
 use klamm_base::ids::{NO_LEADER, TimestampMs, TopicId, TopicPartition};
+use klamm_base::metadata::links::MirrorState;
 use klamm_base::metadata::{
     ConfigResource, MetadataDelta, MetadataImage, MetadataRecord, ResourceType, TopicImage,
 };
@@ -37,6 +38,8 @@ pub struct Wish {
     pub topics: Vec<String>,
     /// Without `at`: the last time at which these topics existed.
     pub finds_deleted: bool,
+    /// Ignores snapshots with higher numbers. A restore point appears some time after its cut.
+    pub last_snapshot: Option<u64>,
     /// `schema.registry.topic`.
     pub registry_topic: Option<String>,
     /// Restore partitions although objects of them are missing.
@@ -72,7 +75,10 @@ fn kind_of(image: &MetadataImage, topic: &str, config: &TopicConfig) -> TopicKin
         config.cleanup_delete && (config.retention_ms >= 0 || config.retention_bytes >= 0);
     if has_progress_of_groups(topic) {
         TopicKind::Groups
-    } else if image.active_mirror(topic).is_some() {
+    } else if image
+        .mirror_role(topic)
+        .is_some_and(|it| it.state != MirrorState::Promoted)
+    {
         TopicKind::Mirror
     } else if has_retention {
         TopicKind::Other
@@ -107,7 +113,8 @@ impl Plan {
         }
         let wish = Wish { at, ..wish };
         let mut damaged_snapshots = Vec::new();
-        let names = catalog.up_to(at);
+        let mut names = catalog.up_to(at);
+        names.retain(|it| wish.last_snapshot.is_none_or(|last| it.number <= last));
         let (snapshot_name, snapshot) =
             first_intact(objects, &names, &mut damaged_snapshots).await?;
         let earlier = names.iter().skip_while(|it| **it != snapshot_name);
@@ -259,6 +266,16 @@ impl Plan {
         }
         let changes = self.partitions.iter().map(|it| Box::new(it.change(now)));
         records.extend(changes.map(MetadataRecord::PartitionChange));
+        // The metadata may be newer than the records, so a restore of a topic takes all its steps again.
+        let running = image
+            .running_restores()
+            .filter(|(id, _)| planned.contains(id));
+        records.extend(
+            running.map(|(topic_id, restore)| MetadataRecord::TopicRestore {
+                topic_id,
+                restore: Arc::new(restore.at_beginning()),
+            }),
+        );
         records.extend(self.kept_configs().into_iter().map(|(key, value)| {
             MetadataRecord::Config {
                 resource: ConfigResource {

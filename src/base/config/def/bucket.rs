@@ -40,7 +40,7 @@ keys! {
         "remote.log.manager.copy.max.bytes.per.second" = "9223372036854775807" => copy_rate: i64
             { bytes, at_least(1), cluster_wide }
 
-        /// Bytes per second that a node downloads for consumers at most.
+        /// Bytes per second that a node downloads at most, for consumers, replicas and restored topics.
         "remote.log.manager.fetch.max.bytes.per.second" = "9223372036854775807" => fetch_rate: i64
             { bytes, at_least(1), cluster_wide }
 

@@ -21,6 +21,7 @@ use self::partition::{
 };
 use super::configs::{ConfigResource, ResourceType};
 use super::record::MetadataRecord;
+use super::restores::TopicRestore;
 use super::uploads::Claim;
 use super::wire::{DecodeError, Reader, Writer};
 
@@ -52,6 +53,7 @@ mod kind {
     pub const MIRROR_TOPIC: u64 = 25;
     pub const BUCKET_CLAIM: u64 = 26;
     pub const DELETED_UPLOADS: u64 = 27;
+    pub const TOPIC_RESTORE: u64 = 28;
 }
 
 /// All types are still at their first version.
@@ -104,6 +106,11 @@ impl MetadataRecord {
             Self::MirrorTopic { topic_id, mirror } => framed(kind::MIRROR_TOPIC, &|w| {
                 w.uuid(*topic_id);
                 write_mirror(w, mirror);
+                w.tagged(&[]);
+            }),
+            Self::TopicRestore { topic_id, restore } => framed(kind::TOPIC_RESTORE, &|w| {
+                w.uuid(*topic_id);
+                restore.write(w);
                 w.tagged(&[]);
             }),
             Self::BucketClaim(claim) => framed(kind::BUCKET_CLAIM, &|w| {
@@ -246,7 +253,7 @@ impl MetadataRecord {
         let version = input.uvarint()?;
         let len = input.len(1)?;
         let r = &mut Reader::new(input.bytes(len)?);
-        if !(kind::CLAIM_CONTROLLER..=kind::DELETED_UPLOADS).contains(&kind) {
+        if !(kind::CLAIM_CONTROLLER..=kind::TOPIC_RESTORE).contains(&kind) {
             return Err(DecodeError::UnknownType(kind));
         }
         if version != VERSION {
@@ -276,6 +283,10 @@ impl MetadataRecord {
             kind::MIRROR_TOPIC => Self::MirrorTopic {
                 topic_id: r.uuid()?,
                 mirror: Arc::new(read_mirror(r)?),
+            },
+            kind::TOPIC_RESTORE => Self::TopicRestore {
+                topic_id: r.uuid()?,
+                restore: Arc::new(TopicRestore::read(r)?),
             },
             kind::BUCKET_CLAIM => Self::BucketClaim(Arc::new(Claim {
                 cluster_id: r.text()?,

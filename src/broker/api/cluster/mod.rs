@@ -15,5 +15,6 @@ pub mod links;
 pub mod metadata;
 pub mod push_telemetry;
 pub mod raft_voter;
+pub mod restores;
 pub mod unregister_broker;
 pub mod update_features;

@@ -31,6 +31,7 @@ use klamm_coordinator::group::request::{Outsider, Sender};
 use klamm_coordinator::group::shard::commit::refuse_commit;
 use klamm_protocol::events::RESET_TAG;
 use klamm_protocol::links::COPY_TAG;
+use klamm_protocol::restores::RESTORE_TAG;
 
 const TOPIC_IDS_SINCE: i16 = 10;
 /// The default client id of Java's admin client begins with this, so also that of Kafka's tools.
@@ -82,7 +83,10 @@ fn outsider(cx: &Context, request: &OffsetCommitRequest) -> Option<Outsider> {
     let previous_group = cx.session.committed_group.swap(group, Relaxed);
     let is_marked = request.unknown_tagged_fields.contains_key(&RESET_TAG);
     let is_copy = request.unknown_tagged_fields.contains_key(&COPY_TAG);
-    let sender = if is_copy && cx.session.node().is_some() {
+    let is_restore = request.unknown_tagged_fields.contains_key(&RESTORE_TAG);
+    let sender = if is_restore && cx.session.node().is_some() {
+        Sender::Restore
+    } else if is_copy && cx.session.node().is_some() {
         Sender::Link
     } else if is_marked || cx.client_id().starts_with(ADMIN_CLIENT) {
         Sender::Tool

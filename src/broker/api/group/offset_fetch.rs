@@ -66,14 +66,15 @@ pub fn handle(cx: &Context, request: OffsetFetchRequest) -> Reply<OffsetFetchRes
             Vec::new()
         });
         let denied = take_denied(cx.session, &mut group);
-        let answer = match broker.may_be_replaced() {
+        let obstacle = if broker.may_be_replaced() {
             // The next coordinator may have newer offsets. With these, records would be processed twice.
-            true => Box::pin(ready(group_error(
-                &group,
-                ErrorCode::NotCoordinator,
-                version,
-            ))) as Pending<_>,
-            false => broker.groups.fetch_offsets(version, group, require_stable),
+            Some(ErrorCode::NotCoordinator)
+        } else {
+            awaits_restore(&image, &group).then_some(ErrorCode::CoordinatorLoadInProgress)
+        };
+        let answer = match obstacle {
+            Some(code) => Box::pin(ready(group_error(&group, code, version))) as Pending<_>,
+            None => broker.groups.fetch_offsets(version, group, require_stable),
         };
         answers.push(match cx.session.is_limited() {
             true => visible(cx.session.clone(), answer, denied),
@@ -106,6 +107,17 @@ pub fn handle(cx: &Context, request: OffsetFetchRequest) -> Reply<OffsetFetchRes
             }
         }
         OffsetFetchResponse::default().with_groups(groups)
+    })
+}
+
+/// Whether a restore has yet to commit offsets for these topics. Without them, a consumer would skip or repeat
+/// records.
+fn awaits_restore(image: &MetadataImage, group: &OffsetFetchRequestGroup) -> bool {
+    let mut restores = group.topics.iter().flatten();
+    restores.any(|topic| {
+        image
+            .restore_of(topic.topic_id)
+            .is_some_and(|it| !it.has_offsets)
     })
 }
 

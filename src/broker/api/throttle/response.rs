@@ -12,6 +12,7 @@ use klamm_protocol::links::{AlterLinksResponse, DescribeLinksResponse};
 use klamm_protocol::node_state::DescribeNodeResponse;
 use klamm_protocol::peer::*;
 use klamm_protocol::repair::ReadReplicaResponse;
+use klamm_protocol::restores::{DescribeRestoreResponse, RestoreTopicResponse};
 use klamm_protocol::share::{
     DescribeShareGroupOffsetsResponse, ShareAcknowledgeResponse, ShareFetchResponse,
 };
@@ -123,6 +124,8 @@ throttle_times! {
         BackupStepResponse
         ListBackupsResponse
         RunBackupResponse
+        RestoreTopicResponse
+        DescribeRestoreResponse
         DescribeEventsResponse
         CopyEventsResponse
         PeerHelloResponse

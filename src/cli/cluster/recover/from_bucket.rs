@@ -81,6 +81,7 @@ impl FromBucket {
             is_latest: self.latest,
             topics: self.topics,
             finds_deleted: false,
+            last_snapshot: None,
             registry_topic: Some(config.http.registry_topic.clone()),
             accepts_missing: self.accept_missing,
         };

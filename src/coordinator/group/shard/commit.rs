@@ -22,6 +22,7 @@ use super::group::Group;
 use crate::group::classic::{ClassicGroup, State};
 use crate::group::record::offset::{OffsetCommitKey, OffsetCommitValue};
 use crate::group::record::{Record, STRING_MAX, fits, owned};
+use crate::group::request::Sender;
 use crate::group::streams::tasks::Role;
 use crate::shard::{At, Effects, Producer, RequestId, Write};
 use klamm_base::ErrorCode;
@@ -203,8 +204,9 @@ impl GroupShard {
         id: RequestId,
         version: i16,
         request: &OffsetCommitRequest,
-        is_copied: bool,
+        copier: Option<Sender>,
     ) -> Effects<Self> {
+        let is_copied = copier.is_some();
         let group_id = &request.group_id.0;
         let committer = Committer {
             member_id: &request.member_id,
@@ -212,6 +214,11 @@ impl GroupShard {
             generation: request.generation_id_or_member_epoch,
         };
         let validated = match self.groups.get(group_id) {
+            Some(Group::Classic(_) | Group::Consumer(_) | Group::Streams(_))
+                if copier == Some(Sender::Restore) =>
+            {
+                Ok(())
+            }
             Some(group) => {
                 let partitions = request.topics.iter().flat_map(|topic| {
                     let partitions = topic.partitions.iter();

@@ -342,16 +342,19 @@ impl Shard for GroupShard {
             GroupRequest::Heartbeat(request) => self.heartbeat(at, id, &request),
             GroupRequest::Leave(request) => self.leave(at, id, &request),
             GroupRequest::OffsetCommit { request, version } => {
-                self.commit_offsets(at, id, version, &request, false)
+                self.commit_offsets(at, id, version, &request, None)
             }
             GroupRequest::OutsideCommit {
                 request,
                 version,
                 outsider,
             } => {
-                let is_copied = outsider.sender == Sender::Link;
-                let effects = self.commit_offsets(at, id, version, &request, is_copied);
-                if !is_copied && let Write::Records(records) = &effects.write {
+                let copier = Some(outsider.sender);
+                let copier = copier.filter(|it| matches!(it, Sender::Link | Sender::Restore));
+                let effects = self.commit_offsets(at, id, version, &request, copier);
+                if copier.is_none()
+                    && let Write::Records(records) = &effects.write
+                {
                     self.report_reset(records, *outsider);
                 }
                 effects

@@ -1,0 +1,64 @@
+//! Topics that come from the backup into the running cluster (decision 0064). Their record needs level 3 of
+//! `klamm.version`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::wire::{DecodeError, Reader, Writer};
+use crate::ids::{Offset, TimestampMs, TopicId};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TopicRestore {
+    /// The name of the topic in the backup.
+    pub source: Arc<str>,
+    pub source_id: TopicId,
+    pub at_ms: TimestampMs,
+    /// The number of the last snapshot that counts. With it and the time, every node finds the same state.
+    pub last_snapshot: i64,
+    /// The end offsets in the backup, by partition.
+    pub ends: Vec<Offset>,
+    /// The partitions whose leaders have not reported a complete copy.
+    pub pending: BTreeSet<i32>,
+    /// The offsets of groups are committed.
+    pub has_offsets: bool,
+}
+
+impl TopicRestore {
+    /// Until then, clients can neither read nor write the topic.
+    pub fn is_complete(&self) -> bool {
+        self.has_offsets && self.pending.is_empty()
+    }
+
+    /// The same restore before its first step.
+    #[must_use]
+    pub fn at_beginning(&self) -> Self {
+        Self {
+            pending: (0..self.ends.len() as i32).collect(),
+            has_offsets: false,
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn write(&self, w: &mut Writer<'_>) {
+        w.str(&self.source);
+        w.uuid(self.source_id);
+        w.i64(self.at_ms);
+        w.i64(self.last_snapshot);
+        w.list(&self.ends, |w, end| w.i64(*end));
+        let pending: Vec<i32> = self.pending.iter().copied().collect();
+        w.list(&pending, |w, partition| w.i64(i64::from(*partition)));
+        w.bool(self.has_offsets);
+    }
+
+    pub(super) fn read(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            source: r.text()?,
+            source_id: r.uuid()?,
+            at_ms: r.i64()?,
+            last_snapshot: r.i64()?,
+            ends: r.list(1, Reader::i64)?,
+            pending: r.list(1, Reader::i32)?,
+            has_offsets: r.bool()?,
+        })
+    }
+}

@@ -1,0 +1,169 @@
+//! BeginRestore and ReportRestore: create a topic that its leaders fill from the backup, and open it to clients
+//! when all have done so (decision 0064).
+//!
+//! Invariant: a topic and its TopicRestore record are in one batch, so no client can use it first.
+
+use std::sync::Arc;
+
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::protocol::StrBytes;
+
+use super::create_topics::{NewNames, check_name};
+use crate::Controller;
+use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
+use klamm_base::metadata::restores::TopicRestore;
+use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_base::{ApiError, ErrorCode};
+use klamm_protocol::restores::{
+    BeginRestoreRequest, BeginRestoreResponse, ReportRestoreRequest, ReportRestoreResponse,
+};
+
+impl Controller {
+    /// # Errors
+    /// UNSUPPORTED_VERSION before level 3 of `klamm.version`, and those of CreateTopics.
+    pub(crate) fn begin_restore(
+        &mut self,
+        draft: &MetadataImage,
+        request: &BeginRestoreRequest,
+    ) -> Result<Decision<BeginRestoreResponse>, ApiError> {
+        if draft.klamm_version() < 3 {
+            return Err(ErrorCode::UnsupportedVersion.into());
+        }
+        let (starts, ends) = (&request.starts, &request.ends);
+        ApiError::check_limit(ends.len(), MAX_RECORDS_PER_USER_OP, "partitions")?;
+        if starts.len() != ends.len()
+            || starts
+                .iter()
+                .zip(ends)
+                .any(|(start, end)| !(0..=*end).contains(start))
+        {
+            return Err(ErrorCode::InvalidRequest.into());
+        }
+        check_name(draft, &mut NewNames::new(self.ignores_case), &request.name)?;
+        let configs = request.configs.iter().map(|setting| {
+            CreatableTopicConfig::default()
+                .with_name(setting.key.clone().into())
+                .with_value(Some(setting.value.clone().into()))
+        });
+        let topic = CreatableTopic::default()
+            .with_name(StrBytes::from(request.name.clone()).into())
+            .with_num_partitions(ends.len() as i32)
+            .with_replication_factor(request.replication_factor)
+            .with_configs(configs.collect());
+        let mut records = Vec::new();
+        let created = self.create_topic(draft, &topic, &mut records, None)?;
+        for record in &mut records {
+            if let MetadataRecord::Partition {
+                partition,
+                registration,
+                ..
+            } = record
+            {
+                // Every leader lets its log begin there.
+                registration.deleted_before = starts[*partition as usize];
+            }
+        }
+        let restore = TopicRestore {
+            source: request.source.as_str().into(),
+            source_id: request.source_id,
+            at_ms: request.at_ms,
+            last_snapshot: request.last_snapshot,
+            ends: ends.clone(),
+            ..TopicRestore::default()
+        };
+        records.push(MetadataRecord::TopicRestore {
+            topic_id: created.topic_id,
+            restore: Arc::new(restore.at_beginning()),
+        });
+        let mut response = BeginRestoreResponse {
+            topic_id: created.topic_id,
+            replicas: created.replication_factor.into(),
+        };
+        if request.is_dry_run {
+            records.clear();
+            response.topic_id = Default::default();
+        }
+        Ok(Decision::atomic(records, response))
+    }
+}
+
+/// A report counts only from the present leader, so a late one changes nothing.
+pub(crate) fn report_restore(
+    draft: &MetadataImage,
+    request: &ReportRestoreRequest,
+) -> Result<Decision<ReportRestoreResponse>, ApiError> {
+    Controller::check_broker_epoch(draft, request.broker_id, request.broker_epoch)?;
+    let topic_id = request.topic_id;
+    let Some((topic, before)) = draft.topic_by_id(topic_id).zip(draft.restore_of(topic_id)) else {
+        return Ok(Decision::reply(ReportRestoreResponse {}));
+    };
+    let mut restore = TopicRestore::clone(before);
+    restore.has_offsets |= request.has_offsets;
+    for report in &request.partitions {
+        let lead = topic
+            .partition(report.partition)
+            .map(|it| (it.leader, it.leader_epoch));
+        if lead == Some((request.broker_id, report.leader_epoch)) {
+            restore.pending.remove(&report.partition);
+        }
+    }
+    let record = (restore != **before).then(|| MetadataRecord::TopicRestore {
+        topic_id,
+        restore: Arc::new(restore),
+    });
+    Ok(Decision::atomic(
+        record.into_iter().collect(),
+        ReportRestoreResponse {},
+    ))
+}
+
+/// `None` for the steps between the beginning and the end.
+pub(crate) fn event_message(restore: &TopicRestore, is_new: bool) -> Option<String> {
+    if is_new {
+        let (source, at) = (&restore.source, restore.at_ms);
+        return Some(format!(
+            "The restore of {source} into this topic began, with --at {at}."
+        ));
+    }
+    restore
+        .is_complete()
+        .then(|| "The restore is complete. Clients can use the topic.".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::World;
+    use klamm_protocol::restores::RestoredPartition;
+
+    #[test]
+    fn restore_completes_with_the_offsets_and_the_reports_of_present_leaders() {
+        let mut world = World::new(&[1, 2]);
+        let topic_id = world.create_on("t", &[&[1, 2]]);
+        let restore = Arc::new(TopicRestore {
+            pending: [0].into(),
+            ..TopicRestore::default()
+        });
+        let record = MetadataRecord::TopicRestore { topic_id, restore };
+        world.take(Decision::atomic(vec![record], ()));
+        let mut report = |broker_id, leader_epoch, has_offsets| {
+            let request = ReportRestoreRequest {
+                broker_id,
+                broker_epoch: world.epoch_of(broker_id),
+                topic_id,
+                partitions: vec![RestoredPartition {
+                    partition: 0,
+                    leader_epoch,
+                }],
+                has_offsets,
+            };
+            let decision = report_restore(&world.image, &request).unwrap();
+            world.take(decision);
+            world.image.mirror_role("t").is_none()
+        };
+        assert!(!report(2, 0, true), "a follower has reported");
+        assert!(!report(1, 1, false), "the leader epoch differs");
+        assert!(report(1, 0, false));
+        assert!(report(1, 0, false), "a repetition changes nothing");
+    }
+}

@@ -1,0 +1,100 @@
+//! The messages that restore a topic into the running cluster. klamm's commands send RestoreTopic and
+//! DescribeRestore to any node. Nodes send BeginRestore and ReportRestore to the controller. ApiVersions lists
+//! none of them, and all need level 3 of `klamm.version`.
+
+use uuid::Uuid;
+
+use super::fields::{api, fields};
+use super::links::Setting;
+
+/// The empty tagged field with which a restore marks its OffsetCommit. It counts only from a node.
+pub const RESTORE_TAG: i32 = 10_002;
+
+/// RestoreTopic is decoded before its rights are checked.
+pub(crate) const MAX_REQUEST_BYTES: usize = 64 << 10;
+
+fields! {
+    RestoreTopicRequest {
+        /// The name in the backup.
+        source: String,
+        /// The name of the new topic.
+        name: String,
+        at_ms: Option<i64>,
+        /// They replace those of the backup.
+        configs: Vec<Setting>,
+        is_dry_run: bool,
+    }
+
+    RestoreTopicResponse {
+        error_code: i16,
+        error_message: String,
+        /// Nil after a dry run.
+        topic_id: Uuid,
+        /// An earlier request has begun the restore.
+        is_continued: bool,
+        at_ms: i64,
+        partitions: i32,
+        replicas: i32,
+        /// The number of offsets in all partitions.
+        offsets: i64,
+        configs: Vec<Setting>,
+        /// Retention will delete the restored records from before this time at once.
+        expired_before_ms: Option<i64>,
+    }
+
+    DescribeRestoreRequest {
+        topic_id: Uuid,
+        /// Only what the receiving node does itself.
+        is_local: bool,
+    }
+
+    DescribeRestoreResponse {
+        error_code: i16,
+        is_complete: bool,
+        /// The offsets that are copied and committed.
+        copied: i64,
+        /// Why the restore makes no progress, as sentences.
+        problems: Vec<String>,
+    }
+
+    BeginRestoreRequest {
+        name: String,
+        source: String,
+        source_id: Uuid,
+        at_ms: i64,
+        last_snapshot: i64,
+        /// By partition.
+        starts: Vec<i64>,
+        ends: Vec<i64>,
+        replication_factor: i16,
+        configs: Vec<Setting>,
+        is_dry_run: bool,
+    }
+
+    BeginRestoreResponse {
+        topic_id: Uuid,
+        replicas: i32,
+    }
+
+    /// The in-sync replicas have all records of a partition.
+    RestoredPartition {
+        partition: i32,
+        leader_epoch: i32,
+    }
+
+    ReportRestoreRequest {
+        broker_id: i32,
+        broker_epoch: i64,
+        topic_id: Uuid,
+        partitions: Vec<RestoredPartition>,
+        has_offsets: bool,
+    }
+
+    /// The metadata shows what has been accepted.
+    ReportRestoreResponse {}
+}
+
+api!(10_040, 0..=0, RestoreTopicRequest => RestoreTopicResponse);
+api!(10_041, 0..=0, DescribeRestoreRequest => DescribeRestoreResponse);
+api!(10_042, 0..=0, BeginRestoreRequest => BeginRestoreResponse);
+api!(10_043, 0..=0, ReportRestoreRequest => ReportRestoreResponse);

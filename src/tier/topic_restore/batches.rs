@@ -1,0 +1,177 @@
+//! Turns the batches of a backup into those of the new topic. Pure.
+//!
+//! The producers of the backup may still run in this cluster, and begin at sequence 0 in the new topic. With
+//! their old batches in its log, a new batch could count as a retry, and would not be stored. So restored
+//! batches get producer ids that no producer has.
+
+use bytes::Bytes;
+
+use klamm_base::ids::{NO_TIMESTAMP, Offset, ProducerId};
+use klamm_protocol::record::batch::{
+    BatchHeader, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2, checksum, increment_sequence,
+};
+use klamm_protocol::record::batches::{Batch, batches};
+use klamm_protocol::record::builder::{BatchBuilder, Producer};
+use klamm_protocol::record::compression::{Codec, with_decompressed};
+use klamm_protocol::record::records::records;
+
+/// Above the ids that a controller gives out, and still an exact integer in JavaScript.
+const RESTORED_PRODUCER: ProducerId = 1 << 52;
+/// For the one batch of a partition that is unpacked.
+const MAX_UNPACKED_BYTES: usize = 256 << 20;
+
+/// The batches of `piece` without the records before `from`. Fails with the offset of an unusable batch.
+pub(super) fn translate(piece: &[u8], from: Offset) -> Result<Bytes, Offset> {
+    let mut out = Vec::with_capacity(piece.len());
+    let mut next = from;
+    for batch in batches(piece) {
+        let batch = batch.map_err(|_| next)?;
+        let offset = batch.header.base_offset;
+        // A new checksum would hide the damage.
+        batch.verify_checksum().map_err(|_| offset)?;
+        if offset >= from {
+            push(&mut out, batch.bytes());
+        } else if batch.header.next_offset() > from {
+            let rest = records_from(&batch, from).ok_or(offset)?;
+            rest.iter().for_each(|batch| push(&mut out, batch));
+        }
+        next = batch.header.next_offset();
+    }
+    Ok(out.into())
+}
+
+fn push(out: &mut Vec<u8>, batch: &[u8]) {
+    let at = out.len();
+    out.extend_from_slice(batch);
+    let mut header = BatchHeader::parse(batch).expect("the batch is whole");
+    if header.has_producer_id() {
+        header.producer_id |= RESTORED_PRODUCER;
+        seal(header, &mut out[at..]);
+    }
+}
+
+/// Writes the header with the right checksum.
+fn seal(mut header: BatchHeader, batch: &mut [u8]) {
+    batch[..HEADER_LEN].copy_from_slice(&header.encode());
+    header.crc = checksum(batch);
+    batch[..HEADER_LEN].copy_from_slice(&header.encode());
+}
+
+/// A log cannot begin inside a batch. The result has one batch for each run of offsets.
+fn records_from(batch: &Batch<'_>, from: Offset) -> Option<Vec<Bytes>> {
+    let header = &batch.header;
+    let codec = Codec::from_id(header.compression_id())?;
+    let rebuild = |body: &[u8]| {
+        let mut builders: Vec<BatchBuilder> = Vec::new();
+        for record in records(header, body) {
+            let record = record.ok()?;
+            if record.offset < from {
+                continue;
+            }
+            let follows = |it: &BatchBuilder| it.base_offset + it.len() as Offset == record.offset;
+            if !builders.last().is_some_and(follows) {
+                builders.push(builder_at(header, codec, record.offset));
+            }
+            let builder = builders.last_mut().expect("one was added");
+            builder.push(
+                record.timestamp,
+                record.key,
+                record.value,
+                record.headers.iter(),
+            );
+        }
+        Some(builders.into_iter().map(BatchBuilder::build).collect())
+    };
+    with_decompressed(codec, batch.body(), MAX_UNPACKED_BYTES, rebuild).ok()?
+}
+
+fn builder_at(header: &BatchHeader, codec: Codec, offset: Offset) -> BatchBuilder {
+    let mut builder = BatchBuilder::new(codec);
+    builder.base_offset = offset;
+    builder.transactional = header.is_transactional();
+    builder.log_append_time = header.is_log_append_time().then_some(header.max_timestamp);
+    if header.has_producer_id() {
+        builder.producer = Producer {
+            id: header.producer_id,
+            epoch: header.producer_epoch,
+            base_sequence: increment_sequence(
+                header.base_sequence.max(0),
+                (offset - header.base_offset) as i32,
+            ),
+        };
+    }
+    builder
+}
+
+/// A batch without records, after which the log ends at `end`. Compaction leaves such batches, too.
+pub(super) fn filler(end: Offset) -> Bytes {
+    let header = BatchHeader {
+        base_offset: end - 1,
+        batch_length: (HEADER_LEN - LOG_OVERHEAD) as i32,
+        leader_epoch: 0,
+        magic: MAGIC_V2,
+        crc: 0,
+        attributes: 0,
+        last_offset_delta: 0,
+        base_timestamp: NO_TIMESTAMP,
+        max_timestamp: NO_TIMESTAMP,
+        producer_id: Producer::NONE.id,
+        producer_epoch: Producer::NONE.epoch,
+        base_sequence: Producer::NONE.base_sequence,
+        record_count: 0,
+    };
+    let mut batch = vec![0; HEADER_LEN];
+    seal(header, &mut batch);
+    batch.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn batch(base_offset: Offset, codec: Codec) -> Bytes {
+        let mut builder = BatchBuilder::new(codec);
+        builder.base_offset = base_offset;
+        builder.producer = Producer {
+            id: 7,
+            epoch: 0,
+            base_sequence: 0,
+        };
+        for value in [b"a", b"b", b"c"] {
+            builder.push_plain(5, None, Some(value));
+        }
+        builder.build()
+    }
+
+    #[test]
+    fn log_begins_exactly_at_its_start_and_has_no_id_of_a_running_producer() {
+        let piece = [
+            batch(0, Codec::None),
+            batch(3, Codec::Gzip),
+            batch(6, Codec::None),
+        ]
+        .concat();
+        let translated = [translate(&piece, 4).unwrap(), filler(12)].concat();
+        let found = batches(&translated).map(|batch| {
+            let batch = batch.unwrap();
+            batch.verify_checksum().unwrap();
+            (
+                batch.header.base_offset,
+                batch.header.record_count,
+                batch.header.producer_id,
+            )
+        });
+        let id = RESTORED_PRODUCER + 7;
+        assert_eq!(
+            found.collect::<Vec<_>>(),
+            [(4, 2, id), (6, 3, id), (11, 0, -1)]
+        );
+    }
+
+    #[test]
+    fn damaged_batch_gets_no_new_checksum() {
+        let mut damaged = batch(3, Codec::None).to_vec();
+        damaged[HEADER_LEN + 6] ^= 1;
+        assert_eq!(translate(&damaged, 0), Err(3));
+    }
+}

@@ -1,0 +1,191 @@
+//! The steps of a restore on a leader. Each can be repeated, and fails with a part of a sentence.
+//!
+//! Invariant: a partition counts as restored only when its in-sync replicas have all its records.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::sync::OnceCell;
+use tokio::time::timeout;
+
+use super::{Step, batches};
+use crate::Tier;
+use crate::restore::{Plan, PlannedPartition};
+use klamm_base::ErrorCode;
+use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, TopicId};
+use klamm_base::metadata::restores::TopicRestore;
+use klamm_base::tasks::blocking;
+use klamm_client::link::groups::CopiedOffset;
+use klamm_replica::partition::{Acks, Awaited, MirrorOffsets, OffsetWatch, Partition};
+use klamm_replica::waiters::Signal;
+
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
+const PARALLEL_COMMITS: usize = 32;
+const NOT_LEADER: &str = "it does not lead the partition, or its log is offline";
+
+pub(super) struct Job {
+    pub tier: Arc<Tier>,
+    pub topic_id: TopicId,
+    pub restore: Arc<TopicRestore>,
+    /// Shared by the jobs of the topic.
+    pub plan: Arc<OnceCell<Plan>>,
+}
+
+impl Job {
+    /// Returns the leader epoch in which the step was completed.
+    pub async fn run(&self, step: Step) -> Result<LeaderEpoch, String> {
+        let plan = self.plan.get_or_try_init(|| self.read_plan()).await?;
+        match step {
+            Step::Offsets => self.commit_offsets(plan).await.map(|()| NO_LEADER_EPOCH),
+            Step::Partition(number) => self.copy(plan, number).await,
+        }
+    }
+
+    fn planned<'a>(&self, plan: &'a Plan) -> impl Iterator<Item = &'a PlannedPartition> {
+        let source_id = self.restore.source_id;
+        (plan.partitions.iter()).filter(move |it| it.folder.topic_id == source_id)
+    }
+
+    async fn read_plan(&self) -> Result<Plan, String> {
+        let restore = &self.restore;
+        let plan = self
+            .tier
+            .plan_topic(
+                &restore.source,
+                Some(restore.at_ms),
+                Some(restore.last_snapshot as u64),
+            )
+            .await;
+        let plan = plan.map_err(|error| error.to_string())?;
+        // An upload that was under way may have added records. They tear no transaction.
+        let ends: Vec<_> = self.planned(&plan).map(|it| it.end).collect();
+        let has_all = ends.len() == restore.ends.len()
+            && ends
+                .iter()
+                .zip(&restore.ends)
+                .all(|(end, least)| end >= least);
+        if !has_all || self.planned(&plan).any(|it| !it.missing.is_empty()) {
+            return Err("the bucket no longer has the state with which the restore began".into());
+        }
+        Ok(plan)
+    }
+
+    async fn copy(&self, plan: &Plan, number: i32) -> Result<LeaderEpoch, String> {
+        let broker = &self.tier.broker;
+        let objects = self.tier.objects().map_err(|error| error.to_string())?;
+        let planned = self.planned(plan).find(|it| it.name.partition == number);
+        let planned = planned.ok_or("the backup does not have this partition")?;
+        let image = broker.metadata.image().clone();
+        let registration = image
+            .topic_by_id(self.topic_id)
+            .and_then(|it| it.partition(number));
+        let leader_epoch = registration.ok_or(NOT_LEADER)?.leader_epoch;
+        let hosted = broker.replicas.topic_by_id(self.topic_id);
+        let partition = hosted
+            .and_then(|it| it.partition(number))
+            .ok_or(NOT_LEADER)?;
+        let mut at = offsets_of(&partition).await?;
+        let mut pieces = planned.batches(objects, at.log_end);
+        while let Some(piece) = pieces.next().await {
+            let records = piece.map_err(|error| error.to_string())?.records;
+            self.tier.pace_download(records.len()).await;
+            // Followers would otherwise fall behind, and leave the ISR.
+            await_replicas(&partition, at).await?;
+            at = self.append(&partition, at, records).await?;
+        }
+        if at.log_end < planned.end {
+            at = self
+                .append(&partition, at, batches::filler(planned.end))
+                .await?;
+        }
+        await_replicas(&partition, at).await?;
+        let stable_end = offsets_of(&partition).await?.stable_end;
+        if stable_end < at.log_end {
+            return Err(format!(
+                "the backup has no marker for the transaction at offset {stable_end}"
+            ));
+        }
+        Ok(leader_epoch)
+    }
+
+    async fn append(
+        &self,
+        partition: &Arc<Partition>,
+        at: MirrorOffsets,
+        piece: Bytes,
+    ) -> Result<MirrorOffsets, String> {
+        let (partition, now) = (partition.clone(), self.tier.broker.record_time());
+        blocking(move || {
+            let records = batches::translate(&piece, at.log_end).map_err(|offset| {
+                format!("the batch at offset {offset} is damaged in the backup")
+            })?;
+            let appended = partition.append_as_mirror(at.led_since, at.log_end, &records, now);
+            appended.map_err(|error| error.to_string())
+        })
+        .await
+    }
+
+    async fn commit_offsets(&self, plan: &Plan) -> Result<(), String> {
+        let client = self
+            .tier
+            .topic_restores
+            .client
+            .get()
+            .ok_or("the node is starting")?;
+        let objects = self.tier.objects().map_err(|error| error.to_string())?;
+        let found = plan.group_offsets(objects, &self.restore.source).await;
+        let mut groups = BTreeMap::<_, Vec<CopiedOffset>>::new();
+        for (key, value) in found.map_err(|error| error.to_string())? {
+            groups.entry(key.group).or_default().push(CopiedOffset {
+                topic_id: self.topic_id,
+                partition: key.partition,
+                offset: value.offset,
+                metadata: value.metadata,
+            });
+        }
+        let commits = stream::iter(groups).map(|(group, offsets)| async move {
+            match client.commit_restored(&group, &offsets).await {
+                // A client has committed since, or the name now belongs to a share group.
+                Ok(None | Some(ErrorCode::PolicyViolation | ErrorCode::GroupIdNotFound)) => Ok(()),
+                // The status must not name the group to clients that may not see it.
+                Ok(Some(code)) => Err(format!("a commit has failed with {code}")),
+                Err(_) => Err("the coordinator of a group is not available".to_owned()),
+            }
+        });
+        commits
+            .buffer_unordered(PARALLEL_COMMITS)
+            .try_collect()
+            .await
+    }
+}
+
+async fn offsets_of(partition: &Arc<Partition>) -> Result<MirrorOffsets, &'static str> {
+    let partition = partition.clone();
+    blocking(move || partition.mirror_offsets())
+        .await
+        .ok_or(NOT_LEADER)
+}
+
+async fn await_replicas(partition: &Arc<Partition>, at: MirrorOffsets) -> Result<(), &'static str> {
+    const BEHIND: &str = "too few replicas are in sync";
+    let signal = Arc::new(Signal::default());
+    let awaited = Awaited::Acknowledged {
+        acks: Acks::All,
+        led_since: at.led_since,
+    };
+    let mut watch = OffsetWatch::new(partition.clone(), awaited, at.log_end, &signal);
+    let waiting = async {
+        while !watch.is_reached()? {
+            signal.raised().await;
+        }
+        Ok(())
+    };
+    match timeout(REPLICATION_TIMEOUT, waiting).await {
+        Ok(Ok(())) => Ok(()),
+        Ok(Err(ErrorCode::NotEnoughReplicasAfterAppend)) | Err(_) => Err(BEHIND),
+        Ok(Err(_)) => Err(NOT_LEADER),
+    }
+}

@@ -1,0 +1,130 @@
+//! Decides whether a topic may be restored, and with which configs. Pure.
+
+use klamm_base::config::{Overrides, TopicConfig};
+use klamm_base::ids::{TimestampMs, TopicId};
+use klamm_base::metadata::{MetadataImage, ResourceType};
+use klamm_base::own_topics;
+use klamm_base::topic_name::validate_topic_name;
+use klamm_base::{ApiError, ErrorCode};
+use klamm_protocol::restores::RestoreTopicRequest;
+
+const RETENTION_MS: &str = "retention.ms";
+
+pub(super) fn refused(message: String) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, message)
+}
+
+/// Returns the topic if an earlier request has begun its restore.
+pub(super) fn check_names(
+    image: &MetadataImage,
+    request: &RestoreTopicRequest,
+    registry_topic: &str,
+) -> Result<Option<TopicId>, ApiError> {
+    if image.klamm_version() < 3 {
+        return Err(refused(
+            "A restore of a topic needs this version of klamm on all nodes.".into(),
+        ));
+    }
+    let (source, name) = (&request.source, &request.name);
+    for topic in [source, name] {
+        validate_topic_name(topic)?;
+        if own_topics::is_own(topic, registry_topic) {
+            return Err(refused(format!(
+                "Topic {topic} has the state of the cluster. Only `klamm cluster recover --from-bucket` restores it."
+            )));
+        }
+    }
+    let Some(topic) = image.topic(name) else {
+        return Ok(None);
+    };
+    let earlier = image
+        .restore_of(topic.id)
+        .filter(|it| *it.source == **source);
+    let remark = match earlier {
+        Some(restore) if !restore.is_complete() => return Ok(Some(topic.id)),
+        Some(_) => ", and its restore is complete",
+        None => "",
+    };
+    let message = format!(
+        "Topic {name} already exists{remark}. To restore the backup beside it, choose another name with --as NAME."
+    );
+    Err(ApiError::new(ErrorCode::TopicAlreadyExists, message))
+}
+
+pub(super) fn own_configs(image: &MetadataImage, topic: &str) -> Overrides {
+    let own = image.configs().get(ResourceType::Topic, topic).iter();
+    own.map(|(key, value)| (key.to_string(), value.to_string()))
+        .collect()
+}
+
+/// The configs of the new topic. Throttles name replicas that it does not have.
+pub(super) fn new_configs(backup: &MetadataImage, request: &RestoreTopicRequest) -> Overrides {
+    let mut configs = own_configs(backup, &request.source);
+    configs.retain(|key, _| !key.ends_with(".replication.throttled.replicas"));
+    configs.extend(
+        request
+            .configs
+            .iter()
+            .map(|it| (it.key.clone(), it.value.clone())),
+    );
+    configs
+}
+
+/// The ages of the records in a backup.
+#[derive(Clone, Copy)]
+pub(super) struct Ages {
+    /// Retention deletes the oldest records once this time has expired.
+    pub oldest_ms: TimestampMs,
+    /// No record was written after this time.
+    pub newest_ms: TimestampMs,
+}
+
+/// The time before which retention deletes restored records at once; `None` if it deletes none. Fails if it
+/// would delete all, unless the request has chosen that retention.
+pub(super) fn expired_before(
+    config: &TopicConfig,
+    request: &RestoreTopicRequest,
+    ages: Ages,
+    now: TimestampMs,
+) -> Result<Option<TimestampMs>, ApiError> {
+    let limit = now.saturating_sub(config.retention_ms);
+    if !config.cleanup_delete || config.retention_ms < 0 {
+        return Ok(None);
+    }
+    if ages.newest_ms < limit && !request.configs.iter().any(|it| it.key == RETENTION_MS) {
+        return Err(refused(format!(
+            "With {RETENTION_MS}={}, the topic would delete all restored records at once. Choose a longer retention, for example --config {RETENTION_MS}=-1.",
+            config.retention_ms
+        )));
+    }
+    Ok((ages.oldest_ms.min(ages.newest_ms) < limit).then_some(limit))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use klamm_protocol::links::Setting;
+
+    #[test]
+    fn retention_deletes_no_restored_record_unannounced() {
+        let config = TopicConfig {
+            retention_ms: 100,
+            ..TopicConfig::default()
+        };
+        let mut request = RestoreTopicRequest::default();
+        let ages = Ages {
+            oldest_ms: 10,
+            newest_ms: 50,
+        };
+        let judge = |request: &_, now| expired_before(&config, request, ages, now).ok();
+        assert_eq!(
+            [105, 120, 200].map(|now| judge(&request, now)),
+            [Some(None), Some(Some(20)), None]
+        );
+        request.configs.push(Setting {
+            key: RETENTION_MS.into(),
+            value: "100".into(),
+        });
+        assert_eq!(judge(&request, 200), Some(Some(100)));
+    }
+}

@@ -1,0 +1,249 @@
+//! `klamm topic restore`.
+
+use super::*;
+use crate::cli::served::Served;
+use crate::support::cluster::Cluster;
+use crate::transactions::by_hand::{Speaks, Txn, patiently};
+use klamm_protocol::record::builder::Producer;
+
+const RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
+const COMMITTED: &str = "--from-beginning -e --isolation-level read_committed";
+
+/// Returns a time whose state has all that was written.
+fn back_up(at: &Terminal) -> i64 {
+    at.ok("backup now");
+    Clock::system().wall_ms()
+}
+
+#[test]
+fn a_deleted_topic_returns_with_its_offsets_configs_and_groups() {
+    let (mut site, _directory) = Site::with_directory(&[]);
+    site.at
+        .ok("topic create orders -p 3 --config max.message.bytes=77777");
+    write(&mut site.client, "orders", 0..40);
+    site.at.ok("topic delete-records orders:0 --offset 5");
+    assert_eq!(site.client.commit("billing", "orders", 30), None);
+    back_up(&site.at);
+    site.at
+        .fails(1, "topic restore orders", &["already exists", "--as"]);
+    site.at.fails(1, "topic restore nothing", &["nothing"]);
+    site.at.fails(
+        1,
+        "topic restore __consumer_offsets --as x",
+        &["state of the cluster"],
+    );
+    site.client.delete_topic("orders");
+    back_up(&site.at);
+    site.at.fails(
+        1,
+        "topic restore orders -c retention.ms=-5",
+        &["retention.ms"],
+    );
+    let planned = site.at.json("topic restore orders --dry-run");
+    assert_eq!(
+        (&planned["partitions"], &planned["offsets"]),
+        (&3.into(), &35.into())
+    );
+    assert!(!site.at.ok("topic list").contains("orders"));
+
+    site.at.ok("topic restore orders");
+    site.restart();
+    site.await_offset("orders", LATEST, 40);
+    assert_eq!(site.offset("orders", EARLIEST), 5);
+    assert_eq!(
+        patiently(|| site.client.committed("billing", "orders")),
+        Ok(30)
+    );
+    assert!(site.at.ok("topic describe orders").contains("77777"));
+    write(&mut site.client, "orders", 40..42);
+    assert_reads(&mut site.client, "orders", 5..42);
+    assert!(
+        site.at
+            .ok("cluster events")
+            .contains("The restore is complete")
+    );
+    site.at
+        .fails(1, "topic restore orders", &["its restore is complete"]);
+}
+
+#[test]
+fn an_earlier_state_has_only_its_committed_records_beside_the_topic() {
+    let (mut site, _directory) = Site::with_directory(&[]);
+    site.at.ok("topic create t");
+    site.at
+        .ok("topic create table --config cleanup.policy=compact");
+    site.tiered("tiered", &[40, 2]);
+    site.at
+        .ok_with("a:1\nb:2\n", "produce table --key-separator :");
+    let [mut committed, mut aborted, mut later] =
+        ["a", "b", "c"].map(|id| Txn::init(&mut site.client, id, Speaks::V2));
+    aborted.send(&mut site.client, "t", 0, "no").unwrap();
+    committed.send(&mut site.client, "t", 0, "yes").unwrap();
+    aborted.end(&mut site.client, false);
+    committed.end(&mut site.client, true);
+    later.send(&mut site.client, "t", 0, "later").unwrap();
+    let time = back_up(&site.at);
+    later.end(&mut site.client, true);
+    site.at
+        .ok_with("a:wrong\n", "produce table --key-separator :");
+    back_up(&site.at);
+    for topic in ["t", "table", "tiered"] {
+        site.at.ok(&format!(
+            "topic restore {topic} --at {time} --as {topic}-before"
+        ));
+    }
+    site.at.ok_with("new\n", "produce t-before");
+    assert_eq!(
+        site.at.ok(&format!("consume t-before {COMMITTED}")),
+        "yes\nnew\n"
+    );
+    assert_eq!(
+        site.at.ok(&format!("consume table-before {COMMITTED}")),
+        "1\n2\n"
+    );
+    // The copy has objects of its own.
+    site.await_offset("tiered-before", EARLIEST_LOCAL, 42);
+    site.client.delete_topic("tiered");
+    assert_reads(&mut site.client, "tiered-before", 0..42);
+}
+
+#[test]
+fn a_running_producer_is_not_taken_for_its_restored_batches() {
+    let (mut site, _directory) = Site::with_directory(&[]);
+    site.at.ok("topic create t");
+    let mut batch = BatchBuilder::new(Codec::None);
+    batch.producer = Producer {
+        id: 7,
+        epoch: 0,
+        base_sequence: 0,
+    };
+    batch.push_plain(Clock::system().wall_ms(), None, Some(b"value"));
+    let batch = batch.build();
+    assert_eq!(site.client.try_produce("t", 0, -1, batch.clone()), Ok(0));
+    back_up(&site.at);
+    site.at.ok("topic restore t --as copy");
+    assert_eq!(site.client.try_produce("copy", 0, -1, batch), Ok(1));
+}
+
+#[test]
+fn retention_that_would_delete_everything_needs_a_decision() {
+    let (mut site, _directory) = Site::with_directory(&["log.retention.check.interval.ms=3600000"]);
+    site.at.ok("topic create t --config retention.ms=1h");
+    let long_ago = Clock::system().wall_ms() - 1_800_000;
+    assert_eq!(write_at(&mut site.client, "t", 0, long_ago), Ok(0));
+    back_up(&site.at);
+    let warning = "retention deletes the records from before";
+    assert!(
+        !site
+            .at
+            .ok("topic restore t --as u --dry-run")
+            .contains(warning)
+    );
+    assert!(
+        site.at
+            .ok("topic restore t --as u --dry-run -c retention.ms=1m")
+            .contains(warning)
+    );
+}
+
+#[test]
+fn clients_wait_while_a_restore_survives_its_command_and_its_leader() {
+    let directory = Directory::new();
+    let mut cluster = Cluster::start(3, &[&QUICK[..], &[&directory.setting()]].concat());
+    let at = Terminal::of(cluster.bootstrap());
+    at.ok("topic create t -r 3");
+    // At the lowest rate, each node gets only its first upload.
+    let mut client = cluster.connect(cluster.leader("t", 0));
+    for start in (0..100).step_by(25) {
+        write(&mut client, "t", start..start + 25);
+        await_offset(&mut client, "t", LAST_UPLOADED, start + 24);
+    }
+    assert_eq!(cluster.coordinator(0, "g").commit("g", "t", 60), None);
+    back_up(&at);
+    at.ok(&format!(
+        "config alter --broker-defaults --add-config {RATE}=1"
+    ));
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_klamm"));
+    command.args([
+        "topic",
+        "restore",
+        "t",
+        "--as",
+        "copy",
+        "-b",
+        &cluster.bootstrap(),
+    ]);
+    let mut command = command.stdout(std::process::Stdio::null()).spawn().unwrap();
+    let leader = cluster.leader("copy", 0);
+    command.kill().unwrap();
+    command.wait().unwrap();
+
+    let mut client = cluster.connect(leader);
+    let refusal = || {
+        (list_offset(&mut client, "copy", LATEST) == Err(ErrorCode::OffsetNotAvailable))
+            .then_some(())
+    };
+    eventually("the leader", refusal);
+    assert_eq!(
+        fetch(&mut client, "copy", 0),
+        Err(ErrorCode::ReplicaNotAvailable)
+    );
+    assert_eq!(
+        write_at(&mut client, "copy", 0, 0),
+        Err(ErrorCode::NotEnoughReplicas)
+    );
+    assert!(at.ok("topic list").contains("copy"));
+    let mut coordinator = cluster.coordinator(0, "g");
+    assert_eq!(patiently(|| coordinator.committed("g", "copy")), Ok(60));
+    assert_eq!(coordinator.commit("g", "copy", 70), None);
+
+    cluster.nodes[leader].stop();
+    let leader = cluster.leader_besides("copy", 0, Some(leader));
+    assert_eq!(
+        at.json("topic restore t --as copy --dry-run")["continued"],
+        true
+    );
+    at.ok(&format!(
+        "config alter --broker-defaults --add-config {RATE}=1GiB"
+    ));
+    let mut client = cluster.connect(leader);
+    await_offset(&mut client, "copy", LATEST, 100);
+    assert_reads(&mut client, "copy", 0..100);
+    assert_eq!(
+        patiently(|| cluster.coordinator(leader, "g").committed("g", "copy")),
+        Ok(70)
+    );
+}
+
+#[test]
+fn a_restore_needs_alter_on_the_cluster_and_create_for_the_new_name() {
+    let (at, directory) = (Terminal::without_broker(), Directory::new());
+    let serve = format!(
+        "--listen 127.0.0.1:0 --secure --data data --set {}",
+        directory.setting()
+    );
+    let node = Served::start(&at, &serve);
+    let admin = "--profile ./.config/klamm/secure.toml";
+    at.file("pw", "the password of bob");
+    at.ok(&format!("topic create salaries {admin}"));
+    at.ok_with("secret\n", &format!("produce salaries {admin}"));
+    at.ok(&format!("user create bob --new-password-file pw {admin}"));
+    at.ok(&format!("acl allow bob create mine {admin}"));
+    at.ok(&format!("backup now {admin}"));
+    let bob = format!(
+        "-b {} --user bob --password-file pw --ca data/security/ca.pem",
+        node.address()
+    );
+    at.fails(
+        1,
+        &format!("topic restore salaries --as mine {bob}"),
+        &["not authorized"],
+    );
+    at.ok(&format!("acl allow bob alter --cluster {admin}"));
+    at.fails(
+        1,
+        &format!("topic restore salaries --as other {bob}"),
+        &["not authorized"],
+    );
+    at.ok(&format!("topic restore salaries --as mine {bob}"));
+}
