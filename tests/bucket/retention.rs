@@ -55,7 +55,8 @@ fn upload_leaves_at_least_retention_bytes() {
     write(&mut site.client, "t", 12..16);
     site.at.ok(&format!("topic alter t {RESUMED}"));
     site.await_offset("t", EARLIEST_LOCAL, 16);
-    assert_eq!(site.offset("t", EARLIEST), 4);
+    // Records that were downloaded during the pause expire only after they have left the disk again.
+    site.await_offset("t", EARLIEST, 4);
 }
 
 #[test]
