@@ -10,11 +10,11 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use crate::Tier;
+use crate::catalog::{Catalog, Expiry};
 use crate::changes::{self, Allowance};
 use crate::fetch::if_intact;
 use crate::format::names::{SNAPSHOTS, SnapshotKind, SnapshotName};
 use crate::format::snapshot::Snapshot;
-use crate::point::catalog::{Catalog, Expiry};
 use crate::store::StoreError;
 use crate::troubles::Failing;
 use klamm_base::config::protection::Protection;

@@ -7,6 +7,7 @@
 //! Invariant: no write, replication, election or start waits for the bucket.
 
 mod attachment;
+mod catalog;
 mod changes;
 mod cluster;
 mod concerns;

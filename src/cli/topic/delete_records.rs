@@ -20,7 +20,7 @@ use klamm_client::topics::HIGH_WATERMARK;
 
 #[derive(Args)]
 #[command(
-    after_help = "The command deletes all records before the offset. They cannot be restored. If one of the partitions does not exist or is offline, nothing is deleted.
+    after_help = "The command deletes all records before the offset. Only a backup can bring them back. If one of the partitions does not exist or is offline, nothing is deleted.
 
 Examples:
   klamm topic delete-records orders:0 --offset 1000

@@ -3,9 +3,9 @@
 //! Invariant: from the reply to `Hold` until a successful `Release`, every commit of this shard has all its
 //! markers, or is not decided yet.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::holding::State;
 use super::request::{EndTransaction, TransactionResponse};
 use super::shard::{Timer, TransactionShard};
 use super::state::TransactionState;
@@ -14,27 +14,6 @@ use klamm_base::deliberate_bug::{Bug, has_bug};
 
 /// A commit that has waited this long for its markers will not get them during a hold.
 const STUCK_MS: i64 = 3000;
-
-#[derive(Debug, Default)]
-pub(super) struct Holding {
-    state: State,
-    /// The commits that wait, in the order of their arrival.
-    commits: VecDeque<(RequestId, EndTransaction)>,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum State {
-    #[default]
-    Open,
-    /// The request waits for the markers of earlier commits.
-    Settling {
-        cut: i64,
-        request: RequestId,
-    },
-    Settled {
-        cut: i64,
-    },
-}
 
 impl TransactionShard {
     /// The reply is the end of the log, or `None` if earlier commits do not get their markers within `limit`.

@@ -23,6 +23,7 @@ pub mod describe;
 mod end_transaction;
 mod expiry;
 mod hold;
+mod holding;
 mod init_producer_id;
 pub mod metadata;
 pub mod record;

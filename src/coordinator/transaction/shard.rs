@@ -15,7 +15,7 @@ use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 
 use super::config::TransactionConfig;
-use super::hold::Holding;
+use super::holding::Holding;
 use super::metadata::TransactionMetadata;
 use super::record::Record;
 use super::request::{TransactionRequest, TransactionResponse, Waiting};

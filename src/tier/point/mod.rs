@@ -12,7 +12,6 @@
 //! - a restore point is written after all objects that it names
 
 mod assembly;
-pub mod catalog;
 mod cutting;
 mod requests;
 mod scan;

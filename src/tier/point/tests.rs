@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use uuid::Uuid;
 
 use super::assembly::{Assembly, Responses, is_repetition};
-use super::catalog::{Catalog, Expiry};
 use super::scan::without_commits;
+use crate::catalog::{Catalog, Expiry};
 use crate::format::names::{SnapshotKind, SnapshotName};
 use crate::format::point::Saved;
 use crate::format::snapshot::Snapshot;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use super::RestoreError;
-use super::plan::{first_intact, read_catalog};
+use super::snapshots::{first_intact, read_catalog};
+use crate::catalog::Catalog;
 use crate::fetch::if_intact;
 use crate::format::names::{SnapshotKind, SnapshotName};
-use crate::point::catalog::Catalog;
 use crate::store::Objects;
 use klamm_base::coordinator_topics;
 use klamm_base::ids::{TimestampMs, TopicId};

@@ -14,9 +14,11 @@ mod partition;
 mod pieces;
 mod plan;
 mod resume;
+mod snapshots;
 #[cfg(test)]
 mod tests;
 mod verify;
+mod wish;
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -29,9 +31,10 @@ use self::logs::Logs;
 use self::offsets::{Ends, GroupOffsets};
 pub use self::partition::PlannedPartition;
 pub use self::pieces::Piece;
-pub use self::plan::{Plan, Wish};
+pub use self::plan::Plan;
 use self::resume::Attempt;
 pub use self::verify::{Rate, Verified};
+pub use self::wish::Wish;
 use crate::store::{Objects, StoreError};
 use klamm_base::config::protection;
 use klamm_base::coordinator_topics::CONSUMER_OFFSETS;

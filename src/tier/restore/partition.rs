@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::choice::{Choice, TopicKind, choose};
-use super::plan::Wish;
+use super::wish::Wish;
 use crate::fetch::{Tree, if_intact};
 use crate::format::manifest::Manifest;
 use crate::format::names::{Folder, Kind, Object};

@@ -7,12 +7,13 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::choice::TopicKind;
 use super::partition::{Asked, PlannedPartition};
+use super::snapshots::{first_intact, read_catalog, refused};
+use super::wish::Wish;
 use super::{OnProgress, Progress, RestoreError, contents};
 use crate::changes::config_of;
 use crate::fetch::if_intact;
-use crate::format::names::{Folder, SNAPSHOTS, SnapshotName};
+use crate::format::names::{Folder, SnapshotName};
 use crate::format::snapshot::Snapshot;
-use crate::point::catalog::Catalog;
 use crate::store::Objects;
 use klamm_base::config::{Overrides, Settings, TopicConfig};
 use klamm_base::coordinator_topics::has_progress_of_groups;
@@ -25,26 +26,6 @@ use klamm_base::own_topics::{self, SCHEMAS};
 use klamm_controller::ClusterSettings;
 
 const PARALLEL_PARTITIONS: usize = 64;
-/// The most snapshots that are tried.
-const MAX_ATTEMPTS: usize = 16;
-
-#[derive(Clone, Debug, Default)]
-pub struct Wish {
-    /// The cluster as it was at this time.
-    pub at: Option<TimestampMs>,
-    /// All uploaded records and the newest progress of groups, even if that tears transactions.
-    pub is_latest: bool,
-    /// Without any, all topics. Those with the state of the cluster are always restored.
-    pub topics: Vec<String>,
-    /// Without `at`: the last time at which these topics existed.
-    pub finds_deleted: bool,
-    /// Ignores snapshots with higher numbers. A restore point appears some time after its cut.
-    pub last_snapshot: Option<u64>,
-    /// `schema.registry.topic`.
-    pub registry_topic: Option<String>,
-    /// Restore partitions although objects of them are missing.
-    pub accepts_missing: bool,
-}
 
 pub struct Plan {
     pub wish: Wish,
@@ -61,13 +42,6 @@ pub struct Plan {
     pub former: Option<(TimestampMs, Vec<String>)>,
     /// In the order of their names.
     pub partitions: Vec<PlannedPartition>,
-}
-
-pub(super) fn refused(problem: impl Into<String>, advice: impl Into<String>) -> RestoreError {
-    RestoreError::Refused {
-        problem: problem.into(),
-        advice: advice.into(),
-    }
 }
 
 fn kind_of(image: &MetadataImage, topic: &str, config: &TopicConfig) -> TopicKind {
@@ -292,38 +266,4 @@ impl Plan {
         }
         image
     }
-}
-
-pub(super) async fn read_catalog(objects: &Objects) -> Result<Catalog, RestoreError> {
-    let catalog = Catalog::of(&objects.list(SNAPSHOTS.into()).await?);
-    if catalog.names().is_empty() {
-        return Err(refused(
-            "there is no backup at this URL",
-            "give the value of remote.log.storage.url that the cluster had, with its prefix",
-        ));
-    }
-    Ok(catalog)
-}
-
-pub(super) async fn first_intact(
-    objects: &Objects,
-    names: &[SnapshotName],
-    damaged: &mut Vec<String>,
-) -> Result<(SnapshotName, Snapshot), RestoreError> {
-    for name in names.iter().take(MAX_ATTEMPTS) {
-        match if_intact(objects.snapshot(*name).await)? {
-            Some(snapshot) => return Ok((*name, snapshot)),
-            None => damaged.push(name.path()),
-        }
-    }
-    Err(match names.first() {
-        Some(name) => refused(
-            format!("{} and the snapshots before it are damaged", name.path()),
-            "bring one of them back, for example from an earlier version",
-        ),
-        None => refused(
-            "the bucket has no snapshot from that time or before",
-            "`klamm backup list` shows the restore points; they stay for remote.log.delete.delay.ms",
-        ),
-    })
 }

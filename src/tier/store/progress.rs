@@ -31,13 +31,13 @@ impl Progress {
     pub(super) fn sent(&self, bytes: usize) {
         self.traffic
             .lock()
-            .sent(self.id, bytes as u64, Instant::now());
+            .sent(self.id, bytes as u64, Instant::now().into_std());
     }
 
     pub(super) fn received(&self, bytes: usize) {
         self.traffic
             .lock()
-            .received(self.id, bytes as u64, Instant::now());
+            .received(self.id, bytes as u64, Instant::now().into_std());
     }
 
     pub(super) fn begin_download(&self, length: u64) {
@@ -67,7 +67,7 @@ impl Attempt {
     pub fn begin(traffic: &Arc<Mutex<Traffic>>) -> Self {
         Self(Progress {
             traffic: traffic.clone(),
-            id: traffic.lock().begin(Instant::now()),
+            id: traffic.lock().begin(Instant::now().into_std()),
             done: Arc::default(),
         })
     }
@@ -77,14 +77,14 @@ impl Attempt {
     }
 
     pub fn last_moved(&self) -> Instant {
-        self.0.traffic.lock().last_moved(self.0.id)
+        self.0.traffic.lock().last_moved(self.0.id).into()
     }
 
     pub fn is_dead(&self, limit: Duration) -> bool {
         self.0
             .traffic
             .lock()
-            .is_dead(self.0.id, limit, Instant::now())
+            .is_dead(self.0.id, limit, Instant::now().into_std())
     }
 }
 

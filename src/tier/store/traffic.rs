@@ -5,9 +5,7 @@
 //! delivers the bytes of other requests.
 
 use std::collections::HashMap;
-use std::time::Duration;
-
-use tokio::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The most bytes of a request that the buffers of both ends are assumed to hold.
 const BUFFER_BYTES: u64 = 8 << 20;

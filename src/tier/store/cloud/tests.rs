@@ -1,3 +1,5 @@
+//! Tests of the connections to a cloud store, on loopback.
+
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

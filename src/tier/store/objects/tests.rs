@@ -1,3 +1,5 @@
+//! Tests of the repetition of requests, with a scripted store and a paused clock.
+
 use std::collections::VecDeque;
 
 use super::*;

@@ -1,3 +1,5 @@
+//! Tests of the explanations for the errors of cloud stores.
+
 use hyper::HeaderMap;
 
 use super::*;
