@@ -66,6 +66,10 @@ fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
             "check the name and the password; an administrator can replace it: klamm user set-password {}",
             quoted(user)
         )),
+        ClientError::Refused {
+            code: ErrorCode::PolicyViolation,
+            ..
+        } if command.starts_with("backup") => Some("'klamm cluster bucket' shows the state of the backup".into()),
         ClientError::Refused { code, subject, .. } => right(*code, subject, command, user),
         ClientError::NotKafka { reason, .. } if reason.contains("expects TLS") => Some(
             "use --ca FILE with the certificate authority of the cluster, or --tls if the system knows it".into(),

@@ -98,7 +98,7 @@ impl Bucket for Attachment {
             let image = Arc::clone(&tier.broker.metadata.image());
             let listing = async { restore::list(tier.objects()?.clone(), Some(image)).await };
             listing.await.unwrap_or_else(|error| ListBackupsResponse {
-                error_code: ErrorCode::UnknownServerError.code(),
+                error_code: ErrorCode::InvalidRequest.code(),
                 error_message: error.to_string(),
                 ..Default::default()
             })

@@ -37,6 +37,18 @@ fn the_age_is_zero_only_while_the_bucket_has_a_restore_point_of_everything() {
 }
 
 #[test]
+fn a_lost_restore_point_is_replaced_before_the_interval_has_passed() {
+    let (site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok("topic create t");
+    let lost = backup_now(&site.at);
+    fs::remove_dir_all(directory.root().join("cluster")).unwrap();
+    site.at.fails(1, "backup verify", &["no backup"]);
+    eventually("a new restore point", || {
+        (site.bucket()["restore_point"].as_i64() > Some(lost)).then_some(())
+    });
+}
+
+#[test]
 fn a_controller_without_the_url_is_a_problem() {
     let directory = Directory::new();
     let launch = |settings: &[String], role: &str| {
@@ -249,7 +261,7 @@ fn a_schema_does_not_wait_behind_a_throttled_upload() {
     site.await_offset("t", LAST_UPLOADED, 0);
     write(&mut site.client, "t", 1..40);
     Http::to(site.node.address())
-        .post("/subjects/s/versions", &json!({"schema": "\"int\""}))
+        .post("/subjects/s/versions", json!({"schema": "\"int\""}))
         .ok();
     site.await_offset("_schemas", LAST_UPLOADED, 0);
     await_snapshot(&site.at, &directory, |it| has_topic(it, "_schemas"));

@@ -209,10 +209,13 @@ impl Verify {
                 None => format!("{read}. They are intact, but the bucket has no restore point.\n"),
             }
         })?;
-        report.check(
-            "the backup is not complete",
-            "leaders upload the records of bad objects again if they have them; run 'klamm backup now', and verify again",
-        )?;
+        let tip = match self.at {
+            Some(_) => "'klamm backup list' shows the other restore points",
+            None => {
+                "leaders upload the records of bad objects again if they have them; run 'klamm backup now', and verify again"
+            }
+        };
+        report.check("the backup is not complete", tip)?;
         backup
             .as_ref()
             .filter(|_| self.at.is_none())

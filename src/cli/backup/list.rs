@@ -88,18 +88,13 @@ impl Contents {
     fn text(&self, now: TimestampMs) -> String {
         let mut points = Table::new(&["RESTORE POINT", ">AGE", "STATE"]);
         for point in &self.restore_points {
-            let state = if point.is_complete {
-                "complete"
-            } else {
-                "partial"
-            };
-            let owner = if point.is_of_former_owner {
-                ", of a former owner"
-            } else {
-                ""
+            let state = match (point.is_of_former_owner, point.is_complete) {
+                (true, _) => "of a former owner",
+                (false, true) => "complete",
+                (false, false) => "partial",
             };
             let age = span((now - point.time).max(0) as f64 / 1000.0);
-            points.row([shown(point.time), age, format!("{state}{owner}")]);
+            points.row([shown(point.time), age, state.to_owned()]);
         }
         let mut text = if self.restore_points.is_empty() {
             "The bucket has no restore point yet.\n".to_owned()

@@ -33,6 +33,7 @@ struct Member {
     state: State,
 }
 
+#[expect(clippy::large_enum_variant, reason = "nearly all become the large one")]
 enum State {
     Waiting,
     Saved {

@@ -217,7 +217,9 @@ impl Tier {
     pub(super) async fn serve_requests(self: &Arc<Self>) -> Outcome {
         let actions = self.points.requests.lock().begin();
         let outcome = if actions.contains(&Action::Purge) {
-            self.purge().await.unwrap_or_else(failed)
+            let mut objects = 0;
+            let outcome = self.purge(&mut objects).await.unwrap_or_else(failed);
+            Outcome { objects, ..outcome }
         } else {
             self.take_point(!actions.is_empty()).await
         };
@@ -226,22 +228,23 @@ impl Tier {
     }
 
     /// It deletes before it writes, because the bucket may be full. One restore point exists at every moment.
-    async fn purge(self: &Arc<Self>) -> Result<Outcome, StoreError> {
-        let mut objects = self.delete_earlier_points().await?;
+    /// Counts the `deleted` ones.
+    async fn purge(self: &Arc<Self>, deleted: &mut i64) -> Result<Outcome, StoreError> {
+        *deleted += self.delete_earlier_points().await?;
         self.sweep(false, false).await?;
         if !is_complete(&self.take_point(true).await) {
-            objects += self.delete_earlier_points().await?;
+            *deleted += self.delete_earlier_points().await?;
             self.empty_deleted_topics(true).await?;
             self.sweep(false, true).await?;
             self.take_point(true).await;
         }
-        objects += self.delete_earlier_points().await?;
+        *deleted += self.delete_earlier_points().await?;
         self.empty_deleted_topics(true).await?;
         self.sweep(true, false).await?;
         let outcome = self.take_point(true).await;
         self.delete_earlier_points().await?;
         self.sweep(false, false).await?;
-        Ok(Outcome { objects, ..outcome })
+        Ok(outcome)
     }
 
     /// Returns when all leaders have deleted what the newest restore point does not need.
@@ -315,6 +318,10 @@ impl Tier {
         on_progress: OnProgress,
     ) -> Result<Outcome, String> {
         let objects = self.objects().map_err(|error| error.to_string())?.clone();
+        // The status must not contradict the result.
+        self.read_catalog()
+            .await
+            .map_err(|error| error.to_string())?;
         let wish = Wish {
             at,
             ..Wish::default()
@@ -346,7 +353,14 @@ impl Tier {
         let taken = timeout_at(deadline, self.take_last_point()).await;
         let why = match taken {
             Ok(Ok(outcome)) => match obstacle_of(&outcome) {
-                None => return info!("took a restore point; the backup is complete"),
+                None if self.broker.peers.is_alone() => {
+                    return info!("took a restore point; the backup is complete");
+                }
+                None => {
+                    return info!(
+                        "took a restore point; it lacks the records that clients have written since the stop began"
+                    );
+                }
                 Some(why) => why,
             },
             Ok(Err(error)) => error
@@ -359,7 +373,9 @@ impl Tier {
         };
         let described = self.describe_here();
         if described.age_ms == 0 && is_surveyed {
-            return info!("the backup has all records of this node");
+            return info!(
+                "the backup has all records that this node has got before its stop began"
+            );
         }
         let waiting_bytes: i64 = described.topics.iter().map(|it| it.waiting_bytes).sum();
         warn!(

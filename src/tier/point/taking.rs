@@ -109,7 +109,9 @@ impl Tier {
                     .saturating_sub(began.elapsed())
             });
             let is_asked = self.points.requests.lock().has_waiting();
-            if generation.is_none() || !(is_asked || left.is_zero()) {
+            let may_repeat = last.is_some_and(|(began, _)| began.elapsed() > FIRST_RETRY);
+            let is_due = left.is_zero() || (may_repeat && self.has_lost_newest_point());
+            if generation.is_none() || !(is_asked || is_due) {
                 let pause = generation.map_or(interval / 4, |_| left).min(IDLE_POLL);
                 let _ = timeout(pause, self.points.has_request.notified()).await;
                 continue;
@@ -196,6 +198,13 @@ impl Tier {
 
     pub(crate) fn newest_known_point(&self) -> Option<(SnapshotName, Arc<Snapshot>)> {
         self.points.keeper.lock().newest.clone()
+    }
+
+    fn has_lost_newest_point(&self) -> bool {
+        let newest = self.newest_known_point();
+        newest.is_some_and(|(name, _)| {
+            self.with_catalog(|it| it.names().contains(&name)) == Some(false)
+        })
     }
 
     /// Of this owner, as the bucket has it now.

@@ -101,6 +101,7 @@ impl Tier {
             complete_ms: complete_ms
                 .into_iter()
                 .flatten()
+                .filter(|_| point_ms > 0)
                 .fold(point_ms, TimestampMs::max),
             is_current,
             oldest: oldest.map(|it| it.to_string()).unwrap_or_default(),

@@ -26,7 +26,8 @@ pub(super) async fn list(
     let token = catalog.names().last().map(|it| it.token);
     let points = catalog.points().map(|name| ListedPoint {
         time_ms: name.time,
-        is_complete: name.kind == SnapshotKind::Point,
+        // The present owner deletes the objects of the topics that it has taken over.
+        is_complete: name.kind == SnapshotKind::Point && Some(name.token) == token,
         is_of_former_owner: Some(name.token) != token,
     });
     Ok(ListBackupsResponse {

@@ -26,6 +26,9 @@ pub(super) struct Survey {
     pub awake: HashSet<Folder>,
 }
 
+/// It has a state if this node leads it.
+type Seen = (Arc<Partition>, Option<UploadState>);
+
 pub fn folder_of(partition: &Partition) -> Folder {
     Folder {
         topic_id: partition.topic_id(),
@@ -43,7 +46,7 @@ fn look(
     broker: &Broker,
     known: &mut Vec<(Arc<Partition>, Option<UploadStamp>)>,
     is_full: bool,
-) -> (bool, Vec<(Arc<Partition>, Option<UploadState>)>) {
+) -> (bool, Vec<Seen>) {
     let now: Vec<Arc<Partition>> = hosted(broker).collect();
     let is_same =
         now.len() == known.len() && now.iter().zip(&*known).all(|(a, b)| Arc::ptr_eq(a, &b.0));
