@@ -74,6 +74,20 @@ fn a_controller_without_the_url_is_a_problem() {
 }
 
 #[test]
+fn a_node_with_another_url_keeps_serving_and_makes_the_restore_point_partial() {
+    let (site, _directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    let elsewhere = Directory::new();
+    let launch = Site::launch(&[elsewhere.setting()], &[DEFAULT_INTERVAL]);
+    let mut second = Site::of(launch.joining(site.node.address()).start());
+    site.at.ok("topic create t --replica-assignment 2");
+    site.await_status("Node 2 uploads nothing");
+    write(&mut second.client, "t", 0..1);
+    site.at
+        .fails(1, "backup now", &["t-0: node 2 uploads nothing"]);
+    write(&mut second.client, "t", 1..2);
+}
+
+#[test]
 fn verify_finds_damage_and_the_leader_mends_it() {
     let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
     site.at.ok("topic create t");

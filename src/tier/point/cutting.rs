@@ -297,11 +297,8 @@ impl Tier {
 
     /// The partitions after the `known` ones, with those that wait in vain.
     fn report(&self, known: usize) -> BackupStepResponse {
-        let obstacle = self
-            .ownership
-            .lock()
-            .obstacle()
-            .filter(|_| !self.is_owner());
+        let obstacle = self.ownership.lock().obstacle();
+        let obstacle = obstacle.filter(|_| !self.is_owner());
         let (mut failed, mut left) = (Vec::new(), 0);
         {
             let all = self.uploader.led.lock();
