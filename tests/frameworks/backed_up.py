@@ -55,7 +55,9 @@ class BackedUp(Klamm):
             self._run("cluster", "recover", "--from-bucket", URL, "--data", self.data, *access)
         super().start()
         if is_lost:
-            self._run("cluster", "bucket", "--take-over", "--yes", "--bootstrap-server", self.bootstrap)
+            self._run(
+                "cluster", "bucket", "--take-over", "--yes", "--bootstrap-server", self.bootstrap
+            )
 
     def control(self, verb: str) -> None:
         super().control(verb)

@@ -20,7 +20,10 @@ def streams(protocol: str) -> None:
     # Each restore point has all orders so far, and is taken while the application works on them.
     for n in range(2, SLICES):
         shop.order(ORDERS * n // SLICES)
-        subprocess.run([os.environ["KLAMM"], "backup", "now", "--bootstrap-server", topics.BOOTSTRAP], check=True)
+        subprocess.run(
+            [os.environ["KLAMM"], "backup", "now", "--bootstrap-server", topics.BOOTSTRAP],
+            check=True,
+        )
     shop.reaches(0.8)
     control("kill9")
     Program.kill_all()
