@@ -97,20 +97,12 @@ impl Catalog {
         names
     }
 
-    /// Of the present owner. Partial restore points do not replace it.
-    fn last_complete(&self) -> Option<SnapshotName> {
-        let token = self.names.last()?.token;
-        let mut own = self.points().rev().take_while(|it| it.token == token);
-        own.find(|it| it.kind == SnapshotKind::Point)
-    }
-
     /// The oldest restore point whose objects must stay; `None` unless it belongs to the owner with this token.
     pub fn oldest_point(&self, token: Uuid, expiry: Expiry) -> Option<SnapshotName> {
         let points: Vec<SnapshotName> = self.points().collect();
-        let last_complete = self.last_complete();
         let replaced = points
             .windows(2)
-            .take_while(|pair| expiry.is_past(pair[1].time) && Some(pair[0]) != last_complete);
+            .take_while(|pair| expiry.is_past(pair[1].time));
         points
             .get(replaced.count())
             .copied()
@@ -131,8 +123,6 @@ impl Catalog {
         });
         expired.extend(self.holds.iter().filter(is_over));
         expired.extend(self.too_close());
-        let last_complete = self.last_complete();
-        expired.retain(|name| Some(*name) != last_complete);
         // A newer one may be in progress.
         let unfinished = self
             .unfinished

@@ -145,6 +145,20 @@ fn no_record_leaves_the_disk_while_the_node_cannot_read_its_uploads() {
 }
 
 #[test]
+fn deleted_records_make_room_in_a_full_bucket() {
+    let (mut site, mock) = Site::with_mock(&[ONE_POINT]);
+    site.at.ok("topic create t");
+    write(&mut site.client, "t", 0..1);
+    site.at.ok("backup now");
+    mock.set_rule(|request| is_for_part(request, "PUT").then(|| refusal(403, "QuotaExceeded")));
+    write(&mut site.client, "t", 1..2);
+    site.at.fails(1, "backup now", &["QuotaExceeded"]);
+    site.await_status("No complete restore point is known");
+    assert_eq!(site.client.delete_records("t", 1), Ok(1));
+    eventually("the deletion", || (parts(&mock) == 0).then_some(()));
+}
+
+#[test]
 fn errors_inside_a_bulk_delete_are_repeated() {
     let (mut site, mock) = Site::with_mock(&[ONE_POINT]);
     site.tiered("t", &[1]);

@@ -23,13 +23,13 @@ use klamm_protocol::backup::{BackupStepResponse, CoordinatorEnd, CutPartition, R
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
 
-/// A word for each object in the order of their numbers: the kind's letter (h if partial), its time, and ' for a former owner.
+/// A word for each object in the order of their numbers: the kind's letter, its time, and ' for a former owner.
 fn catalog(words: &str) -> Catalog {
     let listed = words.split(' ').zip(1..).map(|(word, number)| {
-        let kind = match &word[..1] {
-            "p" => SnapshotKind::Point,
-            "h" => SnapshotKind::Partial,
-            _ => SnapshotKind::Metadata,
+        let kind = if word.starts_with('p') {
+            SnapshotKind::Point
+        } else {
+            SnapshotKind::Metadata
         };
         let time = word[1..].trim_end_matches('\'').parse().unwrap();
         let token = Uuid::from_u128(word.ends_with('\'').into());
@@ -75,13 +75,6 @@ fn a_restore_point_stays_for_the_delay_after_the_next_one() {
         [10, 20]
     );
     assert!(all.expired(Expiry { now: None, ..at(0) }).is_empty());
-}
-
-#[test]
-fn partial_restore_points_do_not_replace_the_last_complete_one() {
-    let all = catalog("p10 p20 h30 h40");
-    assert_eq!(times(all.expired(at(9999))), [10, 30]);
-    assert_eq!(all.oldest_point(Uuid::nil(), at(9999)).unwrap().time, 20);
 }
 
 #[test]

@@ -382,7 +382,7 @@ fn plans_with_bucket() -> Vec<(Bug, Expected, Plan)> {
         3,
         Flush::Auto,
         &[Backup, Transactions, Bursts],
-        &[&[Wait(4000)]],
+        &[&[Wait(10_000)]],
     );
     vec![
         (
