@@ -21,6 +21,7 @@ use klamm_base::ids::BrokerId;
 use klamm_base::time::Clock;
 use klamm_tier::format::manifest::Manifest;
 use klamm_tier::format::names::{Folder, Kind, Object};
+use klamm_tier::format::snapshot::Snapshot;
 use klamm_tier::restore::{self, Target, Wish};
 use klamm_tier::store::Objects;
 
@@ -205,6 +206,8 @@ fn check_tidy(cluster: &Cluster, plan: &restore::Plan) -> Result<(), String> {
         cluster.bucket.objects(),
         cluster.operator.recorder.history(),
     );
+    let point = plan.point_name.and_then(|name| objects.get(&name.path()));
+    let point = point.map(|bytes| Snapshot::decode(bytes).expect("the plan has read it"));
     for partition in &plan.partitions {
         let (Folder { topic_id, .. }, name) = (partition.folder, &partition.name);
         let is_own = |topic: Topic, index| *topic.name() == *name.topic && index == name.partition;
@@ -216,9 +219,14 @@ fn check_tidy(cluster: &Cluster, plan: &restore::Plan) -> Result<(), String> {
                 partition.end, reading.end
             ));
         }
-        let topic = plan.snapshot.image.topic_by_id(topic_id);
-        let registration = topic.and_then(|it| it.partition(name.partition));
-        let uploads = registration.expect("it is planned").uploads();
+        // A snapshot during the uploads of a restore point counts as the later one, but has earlier uploads.
+        let uploads = [Some(&plan.snapshot), point.as_ref()]
+            .into_iter()
+            .filter_map(|snapshot| {
+                let topic = snapshot?.image.topic_by_id(topic_id)?;
+                topic.partition(name.partition)?.uploads()
+            });
+        let uploads = uploads.max_by_key(|it| it.sequence);
         let uploads = uploads.map(|it| (**it).clone()).unwrap_or_default();
         let mut named = BTreeSet::new();
         let manifest = uploads.manifest.iter();
