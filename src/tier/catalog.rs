@@ -100,9 +100,11 @@ impl Catalog {
     /// The oldest restore point whose objects must stay; `None` unless it belongs to the owner with this token.
     pub fn oldest_point(&self, token: Uuid, expiry: Expiry) -> Option<SnapshotName> {
         let points: Vec<SnapshotName> = self.points().collect();
+        // Others count until they are deleted, because they are listed as complete.
+        let outlasts_delay = |name: SnapshotName| name.token != token || self.is_held(name);
         let replaced = points
             .windows(2)
-            .take_while(|pair| expiry.is_past(pair[1].time));
+            .take_while(|pair| expiry.is_past(pair[1].time) && outlasts_delay(pair[0]));
         points
             .get(replaced.count())
             .copied()

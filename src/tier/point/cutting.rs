@@ -301,12 +301,14 @@ impl Tier {
         let obstacle = obstacle.filter(|_| !self.is_owner());
         let (mut failed, mut left) = (Vec::new(), 0);
         {
-            let all = self.uploader.led.lock();
+            let mut all = self.uploader.led.lock();
             let cutting = self.points.cutting.lock();
             let is_late = cutting
                 .began
                 .is_some_and(|at| at.elapsed() > REPLICAS_PATIENCE);
             for (folder, (_, cut)) in &cutting.waiting {
+                let is_stalled =
+                    is_late && all.get_mut(folder).is_some_and(|led| led.cannot_reach(cut));
                 let state = all.get(folder).map(|led| &led.state);
                 let state = state.filter(|it| it.led_since <= cut.leader_epoch);
                 left += state.map_or(0, |it| it.waiting_bytes as i64);
@@ -327,6 +329,7 @@ impl Tier {
                     _ if !self.is_owner() => {
                         format!("node {} cannot reach the bucket", self.broker.id)
                     }
+                    _ if is_stalled => "its log has lost records".into(),
                     _ => continue,
                 };
                 failed.push((*folder, problem));

@@ -70,10 +70,8 @@ fn a_restore_point_stays_for_the_delay_after_the_next_one() {
         [114, 119, 120, 9999].map(|now| times(all.expired(at(now)))),
         [vec![], vec![], vec![10, 15], vec![10, 15, 25]]
     );
-    assert_eq!(
-        [119, 120].map(|now| all.oldest_point(Uuid::nil(), at(now)).unwrap().time),
-        [10, 20]
-    );
+    let oldest = |it: &Catalog| it.oldest_point(Uuid::nil(), at(120)).unwrap().time;
+    assert_eq!([oldest(&all), oldest(&catalog("p20 s25 s27"))], [10, 20]);
     assert!(all.expired(Expiry { now: None, ..at(0) }).is_empty());
 }
 

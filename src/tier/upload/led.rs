@@ -13,6 +13,7 @@ use crate::format::point::Saved;
 use crate::troubles::Failing;
 use klamm_base::time::Mono;
 use klamm_replica::partition::{Partition, UploadState};
+use klamm_storage::Cut;
 
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 const DAY: Duration = Duration::from_secs(86_400);
@@ -134,6 +135,13 @@ impl Led {
     pub fn saved(&mut self) -> Option<Saved> {
         let is_reviewed = self.listed_at.is_some() || !self.uses_bucket();
         reached(&self.state, &mut self.tail).filter(|_| is_reviewed)
+    }
+
+    /// Whether no job will bring the uploads to this cut. The log may have been truncated, or need a new backup
+    /// that an open transaction prevents.
+    pub fn cannot_reach(&mut self, cut: &Arc<Cut>) -> bool {
+        let is_cut = (self.state.cut.as_ref()).is_some_and(|it| Arc::ptr_eq(it, cut));
+        !is_cut || (!self.has_work(Circumstances::default()) && self.saved().is_none())
     }
 
     pub fn may_start(&self, now: Mono) -> bool {

@@ -37,6 +37,8 @@ struct Contents {
     harmed: BTreeMap<String, Bytes>,
     /// The intact objects just before each restore point, when the one before it had the most later uploads.
     moments: Vec<BTreeMap<String, Bytes>>,
+    /// They may have arrived after their expiry.
+    late_points: Vec<String>,
 }
 
 enum Change {
@@ -44,18 +46,23 @@ enum Change {
     Delete(Vec<String>),
 }
 
+fn is_point(name: &str) -> bool {
+    let own = name.rsplit('/').next().and_then(SnapshotName::parse);
+    own.is_some_and(|it| it.is_point())
+}
+
 impl Contents {
     fn intact(&self) -> BTreeMap<String, Bytes> {
         let mut objects = self.objects.clone();
         objects.extend(self.harmed.clone());
+        objects.retain(|name, _| !self.late_points.contains(name));
         objects
     }
 
     fn apply(&mut self, change: Change) {
         match change {
             Change::Put(name, bytes) => {
-                let own = name.rsplit('/').next().and_then(SnapshotName::parse);
-                if own.is_some_and(|it| it.is_point()) {
+                if is_point(&name) {
                     self.moments.push(self.intact());
                 }
                 self.objects.insert(name, bytes);
@@ -136,6 +143,11 @@ impl Bucket {
     pub fn mend(&self) {
         let contents = &mut *self.contents.lock();
         for change in std::mem::take(&mut contents.late) {
+            if let Change::Put(name, _) = &change
+                && is_point(name)
+            {
+                contents.late_points.push(name.clone());
+            }
             contents.apply(change);
         }
         contents.objects.append(&mut contents.harmed);
