@@ -86,10 +86,14 @@ def committer(node: Broker, stack: ExitStack) -> Callable[[], float]:
         reader = coordinator.ask(INIT_PRODUCER_ID, 0, name + int32(60_000))
         return None if reader.take(">ih")[1] else (coordinator, reader.data[reader.at :])
 
-    found: list[tuple[Connection, bytes] | None] = []
-    wait_for(lambda: found.append(connect()) or found[-1], "the coordinator")
-    assert found[-1]
-    coordinator, producer = found[-1]
+    found: list[tuple[Connection, bytes]] = []
+
+    def has_connected() -> bool:
+        found.extend(filter(None, [connect()]))
+        return bool(found)
+
+    wait_for(has_connected, "the coordinator")
+    coordinator, producer = found[0]
     add = name + producer + array([string("t") + array(map(int32, range(3)))])
 
     def commit() -> float:

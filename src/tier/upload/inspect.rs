@@ -1,4 +1,4 @@
-//! Collects the facts for a [review](super::review) of a folder, and does what it asks for.
+//! Collects the facts for a [review] of a folder, and does what it asks for.
 
 use std::ops::Range;
 
