@@ -160,9 +160,9 @@ def many_partitions(bench: Bench) -> Iterator[Row]:
     )
 
 
-def fetched_bytes(node: Broker) -> float:
+def fetched_bytes(listener: str) -> float:
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    lines = direct.open(f"http://{node.address}/metrics").read().decode().splitlines()
+    lines = direct.open(f"http://{listener}/metrics").read().decode().splitlines()
     return next(
         float(it.split()[-1])
         for it in lines
@@ -181,6 +181,7 @@ def year(bench: Bench) -> Iterator[Row]:
     found = []
     with bench.directory() as bucket:
         settings = {"remote.log.storage.url": f"file://{bucket}", "remote.log.delete.delay.ms": 0}
+        listener = settings["http.listener"] = f"127.0.0.1:{next(bench.ports)}"
         with bench.node(settings | QUICK_RETENTION) as node:
             create(node, "t", 1, {"local.retention.ms": "1", "retention.ms": "-1"})
             request, done = produce_request([("t", 0)], batch(16, 1)), 0
@@ -199,9 +200,9 @@ def year(bench: Bench) -> Iterator[Row]:
                 # The cache forgets what it has not needed for 30 seconds.
                 time.sleep(bench.size(32))
                 wait_until_served(node, "t", 1)
-                before = fetched_bytes(node)
+                before = fetched_bytes(listener)
                 read(node, "t", [160], 161)
-                found.append((written / PERIOD, fetched_bytes(node) - before))
+                found.append((written / PERIOD, fetched_bytes(listener) - before))
     for at, what in enumerate(
         ["manifests that an upload writes", "bytes that the read of an old record takes"]
     ):

@@ -172,6 +172,11 @@ impl Tier {
         let mut ticket = request.ticket;
         if !requests.0.contains_key(&ticket) {
             requests.has_waiting();
+            if requests.0.len() >= MAX_REQUESTS {
+                requests
+                    .0
+                    .retain(|_, it| !matches!(it.state, State::Done(_)));
+            }
             let verifying = requests
                 .0
                 .values()
