@@ -16,6 +16,7 @@ mod describe;
 mod fetch;
 pub mod format;
 mod listing;
+mod locks;
 mod owner;
 mod pace;
 mod point;
@@ -31,12 +32,12 @@ mod yielding;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::cluster::Snapshots;
+use self::locks::Ranked;
 use self::owner::Ownership;
 use self::point::Points;
 use self::read::Reads;
@@ -62,11 +63,11 @@ pub struct Tier {
     /// An error if this node has no URL, or cannot use its keys.
     objects: Result<Objects, StoreError>,
     metrics: Arc<StoreMetrics>,
-    ownership: Mutex<Ownership>,
-    troubles: Mutex<Troubles>,
+    ownership: Ranked<Ownership>,
+    troubles: Ranked<Troubles>,
     uploader: Uploader,
     reads: Reads,
-    snapshots: Mutex<Snapshots>,
+    snapshots: Ranked<Snapshots>,
     points: Points,
     started: Instant,
     topic_restores: topic_restore::TopicRestores,
@@ -101,11 +102,11 @@ impl Tier {
             url: url.map(|url| url.to_string()),
             objects: objects.map_err(StoreError::Failed),
             metrics,
-            ownership: Mutex::default(),
-            troubles: Mutex::default(),
+            ownership: Ranked::default(),
+            troubles: Ranked::default(),
             uploader: Uploader::default(),
             reads: Reads::default(),
-            snapshots: Mutex::default(),
+            snapshots: Ranked::default(),
             points: Points::default(),
             started: Instant::now(),
             topic_restores: Default::default(),

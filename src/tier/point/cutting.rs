@@ -307,30 +307,21 @@ impl Tier {
                 .began
                 .is_some_and(|at| at.elapsed() > REPLICAS_PATIENCE);
             for (folder, (_, cut)) in &cutting.waiting {
-                let is_stalled =
-                    is_late && all.get_mut(folder).is_some_and(|led| led.cannot_reach(cut));
-                let state = all.get(folder).map(|led| &led.state);
-                let state = state.filter(|it| it.led_since <= cut.leader_epoch);
-                left += state.map_or(0, |it| it.waiting_bytes as i64);
-                let problem = match (state, &obstacle) {
+                let led = all.get_mut(folder);
+                let led = led.filter(|it| it.state.led_since <= cut.leader_epoch);
+                left += led.as_ref().map_or(0, |it| it.state.waiting_bytes as i64);
+                let problem = match (led, &obstacle) {
                     (_, Some(obstacle)) => format!(
                         "node {} uploads nothing: {}",
                         self.broker.id, obstacle.problem
                     ),
                     _ if !is_late => continue,
                     (None, _) => "its leader has changed".into(),
-                    (Some(it), _) if !it.config.is_uploaded() => {
-                        "its uploads were switched off".into()
-                    }
-                    (Some(it), _) if it.high_watermark < cut.end => {
-                        "its replicas have not confirmed its last records".into()
-                    }
-                    (Some(it), _) if it.stable_end < cut.stable_end => "its log is damaged".into(),
-                    _ if !self.is_owner() => {
-                        format!("node {} cannot reach the bucket", self.broker.id)
-                    }
-                    _ if is_stalled => "its log has lost records".into(),
-                    _ => continue,
+                    (Some(led), _) => match led.obstacle(cut) {
+                        Some(why) => why.into(),
+                        None if self.is_owner() => continue,
+                        None => format!("node {} cannot reach the bucket", self.broker.id),
+                    },
                 };
                 failed.push((*folder, problem));
             }

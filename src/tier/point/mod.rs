@@ -24,11 +24,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::Tier;
+use crate::locks::{CUT, Ranked};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
 use klamm_protocol::backup::{BackupStepRequest, BackupStepResponse, Step};
@@ -39,12 +39,12 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub struct Points {
     /// On every node.
-    cutting: Mutex<cutting::Cutting>,
-    announced: Mutex<verdict::Announced>,
+    cutting: Ranked<cutting::Cutting, CUT>,
+    announced: Ranked<verdict::Announced>,
     has_new_oldest: Notify,
     /// On the controller's node.
-    keeper: Mutex<taking::Keeper>,
-    requests: Mutex<requests::Requests>,
+    keeper: Ranked<taking::Keeper>,
+    requests: Ranked<requests::Requests>,
     has_request: Notify,
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::coverage::{Coverage, Moment};
 use super::due::{Circumstances, due, summary};
 use super::job::{Done, JobError, Sweep};
-use super::progress::{Tail, missing_tail, reached};
+use super::progress::{Tail, missing_tail, obstacle, reached};
 use crate::format::names::{Kind, Object};
 use crate::format::point::Saved;
 use crate::troubles::Failing;
@@ -137,11 +137,12 @@ impl Led {
         reached(&self.state, &mut self.tail).filter(|_| is_reviewed)
     }
 
-    /// Whether no job will bring the uploads to this cut. The log may have been truncated, or need a new backup
-    /// that an open transaction prevents.
-    pub fn cannot_reach(&mut self, cut: &Arc<Cut>) -> bool {
-        let is_cut = (self.state.cut.as_ref()).is_some_and(|it| Arc::ptr_eq(it, cut));
-        !is_cut || (!self.has_work(Circumstances::default()) && self.saved().is_none())
+    /// Why no job will bring the uploads to this cut.
+    pub fn obstacle(&mut self, cut: &Arc<Cut>) -> Option<&'static str> {
+        if !(self.state.cut.as_ref()).is_some_and(|it| Arc::ptr_eq(it, cut)) {
+            return Some("its log was replaced, or its disk does not answer");
+        }
+        obstacle(&self.state, &mut self.tail)
     }
 
     pub fn may_start(&self, now: Mono) -> bool {

@@ -28,7 +28,6 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::warn;
@@ -46,6 +45,7 @@ pub use self::survey::folder_of;
 use self::transfer::MEMORY_UNIT;
 use crate::Tier;
 use crate::format::names::Folder;
+use crate::locks::{LED, Ranked};
 use crate::pace::Pace;
 use crate::troubles::Failing;
 use klamm_base::memory::Share;
@@ -65,7 +65,7 @@ const FULL_ROUND: Duration = Duration::from_secs(60);
 const ROUND_TIMEOUT: Duration = Duration::from_millis(300);
 
 pub struct Uploader {
-    pub led: Mutex<HashMap<Folder, Led>>,
+    pub led: Ranked<HashMap<Folder, Led>, LED>,
     /// Asks for a full round now.
     pub wake: Notify,
     /// Asks for an ordinary round now.
@@ -83,7 +83,7 @@ impl Default for Uploader {
     fn default() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
-            led: Mutex::default(),
+            led: Ranked::default(),
             wake: Notify::new(),
             refresh: Notify::new(),
             surveyed: watch::Sender::new(Instant::now()),

@@ -57,3 +57,25 @@ pub fn reached(state: &UploadState, tail: &mut Tail) -> Option<Saved> {
         open: cut.open.clone(),
     })
 }
+
+/// Why no job will bring the uploads to the cut; `None` if they have reached it, or a job has work.
+pub fn obstacle(state: &UploadState, tail: &mut Tail) -> Option<&'static str> {
+    let cut = state.cut.as_ref()?;
+    let has_work =
+        due::due(state, Circumstances::default()).any() || missing_tail(state, tail).is_some();
+    if !state.config.is_uploaded() {
+        Some("its uploads were switched off")
+    } else if state.log_end < cut.end {
+        Some("its log has lost records")
+    } else if state.high_watermark < cut.end {
+        Some("its replicas have not confirmed its last records")
+    } else if state.stable_end < cut.stable_end {
+        Some("its log is damaged")
+    } else if !has_work && reached(state, tail).is_none() {
+        Some(
+            "its whole log must be uploaded again, which waits for an open transaction or the next restore point",
+        )
+    } else {
+        None
+    }
+}

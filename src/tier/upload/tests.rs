@@ -7,7 +7,7 @@ use super::draft::Draft;
 use super::due::{Circumstances, Due, due, expired_before, released_to};
 use super::history::{adopt, rebuild};
 use super::outcomes::Outcomes;
-use super::progress::{Tail, missing_tail, reached};
+use super::progress::{Tail, missing_tail, obstacle, reached};
 use crate::format::manifest::{Manifest, Unmarked};
 use crate::format::tests::{manifest, name};
 use klamm_base::config::TopicConfig;
@@ -312,4 +312,30 @@ fn a_cut_is_reached_with_the_stable_records_and_a_tail_of_the_others() {
         None,
         "a new leader may lack the last record"
     );
+}
+
+#[test]
+fn a_cut_is_given_up_only_if_no_upload_can_reach_it() {
+    let uploaded = Manifest {
+        is_compacted: true,
+        ..manifest(&[0, 80])
+    };
+    let obstacle_at = |stable_end, log_end| {
+        let mut state = state(Some(&uploaded), |it| it.cleanup_compact = true);
+        state.cut = Some(Arc::new(Cut {
+            leader_epoch: 0,
+            stable_end,
+            end: 90,
+            open: Vec::new(),
+            config: state.config.clone(),
+        }));
+        // An unclean election has replaced the last uploaded records.
+        state.differs = true;
+        state.stable_end = stable_end;
+        state.log_end = log_end;
+        obstacle(&state, &mut Tail::default())
+    };
+    assert_eq!(obstacle_at(90, 100), None);
+    assert!(obstacle_at(60, 100).unwrap().contains("open transaction"));
+    assert!(obstacle_at(60, 70).unwrap().contains("lost records"));
 }
