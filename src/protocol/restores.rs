@@ -40,6 +40,10 @@ fields! {
         configs: Vec<Setting>,
         /// Retention will delete the restored records from before this time at once.
         expired_before_ms: Option<i64>,
+        /// All records that were acknowledged before this time are restored; 0 if that is unknown.
+        complete_ms: i64,
+        /// Transactions that were committed after the restore point are aborted.
+        has_later_commits: bool,
     }
 
     DescribeRestoreRequest {

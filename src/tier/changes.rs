@@ -42,6 +42,12 @@ pub fn matter_for_restore(old: &MetadataImage, new: &MetadataImage) -> bool {
         || old.configs() != new.configs()
         || old.access() != new.access()
         || old.links() != new.links()
+        || has_completed_restore(old, new)
+}
+
+pub fn has_completed_restore(old: &MetadataImage, new: &MetadataImage) -> bool {
+    new.restores()
+        .any(|(id, it)| it.is_complete() && !old.is_restored(id))
 }
 
 /// The topics of a snapshot that the metadata has neither as existing nor as deleted.

@@ -82,10 +82,25 @@ impl Tier {
         }
     }
 
+    pub(crate) fn is_restoring_a_topic(&self) -> bool {
+        self.broker
+            .controller
+            .image()
+            .running_restores()
+            .next()
+            .is_some()
+    }
+
+    /// Nothing expires during the restore of a topic, which may need the oldest restore point.
     pub(crate) fn expiry(&self) -> Expiry {
+        let delay_ms = if self.is_restoring_a_topic() {
+            i64::MAX
+        } else {
+            self.broker.config().bucket.delete_delay_ms
+        };
         Expiry {
             now: self.broker.deletion_time(),
-            delay_ms: self.broker.config().bucket.delete_delay_ms,
+            delay_ms,
         }
     }
 

@@ -13,6 +13,7 @@ mod replicas;
 mod restore;
 mod retention;
 mod stores;
+mod topic_groups;
 mod topic_restore;
 mod trust;
 

@@ -404,3 +404,41 @@ fn wrong_credentials_of_azure_and_google_are_explained_without_showing_them() {
         assert!(!format!("{ran:?}").contains("hunter2"), "{ran:?}");
     }
 }
+
+#[test]
+fn a_purge_fails_until_a_compacted_topic_is_uploaded_again() {
+    let mock = Mock::start();
+    let keys = mock.settings();
+    let settings = QUICK.into_iter().chain(keys.iter().map(String::as_str));
+    let cluster = crate::support::cluster::Cluster::start(2, &Vec::from_iter(settings));
+    let at = Terminal::of(cluster.bootstrap());
+    at.ok("topic create t --replica-assignment 1:2 -c cleanup.policy=compact -c max.compaction.lag.ms=1");
+    for record in ["key:erased\n", "key:kept\n"] {
+        at.ok_with(record, "produce t --key-separator :");
+        eventually("a restore point", || {
+            (at.run("backup now").code == Some(0)).then_some(())
+        });
+    }
+    eventually("the compaction", || {
+        (at.ok("consume t --from-beginning -e") == "kept\n").then_some(())
+    });
+    let (denied, denials) = std::sync::mpsc::channel();
+    mock.set_rule(move |request| {
+        is_for_part(request, "PUT").then(|| {
+            denied.send(()).unwrap();
+            refusal(403, "AccessDenied")
+        })
+    });
+    std::thread::scope(|scope| {
+        scope.spawn(|| at.fails(1, "backup purge --yes", &["incomplete"]));
+        denials
+            .recv_timeout(crate::support::node::DEADLINE)
+            .unwrap();
+        at.ok("topic reassign t --replicas 2");
+    });
+    at.fails(1, "backup purge --yes", &["incomplete"]);
+    mock.set_rule(|_| None);
+    at.ok("backup purge --yes");
+    let has_it = |object: &Vec<u8>| String::from_utf8_lossy(object).contains("erased");
+    assert!(!mock.state().objects.values().any(has_it));
+}

@@ -1,5 +1,6 @@
 //! `klamm topic restore`.
 
+use super::restore::{DEFAULT_INTERVAL, await_snapshot, has_topic, restored};
 use super::*;
 use crate::cli::served::Served;
 use crate::support::cluster::Cluster;
@@ -13,6 +14,25 @@ const COMMITTED: &str = "--from-beginning -e --isolation-level read_committed";
 fn back_up(at: &Terminal) -> i64 {
     at.ok("backup now");
     Clock::system().wall_ms()
+}
+
+/// Restores `t` as `copy`, and interrupts the command.
+fn begin_restore(bootstrap: &str) {
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_klamm"));
+    command.args(["topic", "restore", "t", "--as", "copy", "-b", bootstrap]);
+    let mut command = command.stdout(std::process::Stdio::null()).spawn().unwrap();
+    let at = Terminal::of(bootstrap.into());
+    eventually("the new topic", || {
+        at.ok("topic list").contains("copy").then_some(())
+    });
+    command.kill().unwrap();
+    command.wait().unwrap();
+}
+
+fn set_default(at: &Terminal, config: &str) {
+    at.ok(&format!(
+        "config alter --broker-defaults --add-config {config}"
+    ));
 }
 
 #[test]
@@ -163,20 +183,8 @@ fn clients_wait_while_a_restore_survives_its_command_and_its_leader() {
     at.ok(&format!(
         "config alter --broker-defaults --add-config {RATE}=1"
     ));
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_klamm"));
-    command.args([
-        "topic",
-        "restore",
-        "t",
-        "--as",
-        "copy",
-        "-b",
-        &cluster.bootstrap(),
-    ]);
-    let mut command = command.stdout(std::process::Stdio::null()).spawn().unwrap();
+    begin_restore(&cluster.bootstrap());
     let leader = cluster.leader("copy", 0);
-    command.kill().unwrap();
-    command.wait().unwrap();
 
     let mut client = cluster.connect(leader);
     let refusal = || {
@@ -246,4 +254,94 @@ fn a_restore_needs_alter_on_the_cluster_and_create_for_the_new_name() {
         &["not authorized"],
     );
     at.ok(&format!("topic restore salaries --as mine {bob}"));
+}
+
+#[test]
+fn a_running_restore_keeps_its_restore_point() {
+    let (mut site, _directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok("topic create t");
+    // More uploads than the node downloads in advance.
+    for offset in 0..10 {
+        write(&mut site.client, "t", offset..offset + 1);
+        back_up(&site.at);
+    }
+    site.client.delete_topic("t");
+    set_default(&site.at, &format!("{RATE}=1"));
+    begin_restore(&site.node.bootstrap());
+    site.at.fails(1, "backup purge --yes", &["being restored"]);
+    set_default(&site.at, ONE_POINT);
+    set_default(&site.at, "remote.copy.interval.ms=200");
+    back_up(&site.at);
+    // Nothing may expire in this time.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    site.restart();
+    set_default(&site.at, &format!("{RATE}=1GiB"));
+    site.await_offset("copy", LATEST, 10);
+    assert_reads(&mut site.client, "copy", 0..10);
+    eventually("the expiry", || {
+        let listed = site.at.run("backup list");
+        (listed.code == Some(0) && !listed.stdout.contains("DELETED")).then_some(())
+    });
+}
+
+/// The cluster is lost before it has a restore point with the restored topic. `stopped` is a rate.
+fn assert_restored_topic_outlives_its_cluster(stopped: Option<&str>) {
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL, LONG_RETENTION]);
+    site.at.ok("topic create t");
+    site.client.produce("t", &[b"deleted"]);
+    assert_eq!(site.client.delete_records("t", 1), Ok(1));
+    assert_eq!(site.client.commit("g", "t", 5), None);
+    let mut txn = Txn::init(&mut site.client, "a", Speaks::V2);
+    for value in ["a", "b", "c"] {
+        txn.send(&mut site.client, "t", 0, value).unwrap();
+        txn.end(&mut site.client, true);
+        back_up(&site.at);
+    }
+    let before = files(&directory.root());
+    site.client.delete_topic("t");
+    let deleted = Clock::system().wall_ms();
+    if let Some(rate) = stopped {
+        set_default(&site.at, &format!("{rate}=1"));
+    }
+    begin_restore(&site.node.bootstrap());
+    if stopped != Some(RATE) {
+        site.await_offset("copy", LATEST, 7);
+    }
+    if stopped.is_none() {
+        await_snapshot(&site.at, &directory, |it| {
+            it["restore_point"].as_i64() > Some(deleted)
+        });
+    }
+    site.at.ok("topic create later");
+    await_snapshot(&site.at, &directory, |it| has_topic(it, "later"));
+    site.node.kill();
+    for path in files(&directory.root()).difference(&before) {
+        if path.extension().is_some_and(|it| it == "point") {
+            fs::remove_file(path).unwrap();
+        }
+    }
+
+    let (mut new, _) = restored(&site.at, &directory, "");
+    set_default(&new.at, &format!("{RATE}=1GiB"));
+    new.await_offset("copy", LATEST, 7);
+    assert_eq!(new.offset("copy", EARLIEST), 1);
+    assert_eq!(new.at.ok(&format!("consume copy {COMMITTED}")), "a\nb\nc\n");
+    assert_eq!(patiently(|| new.client.committed("g", "copy")), Ok(5));
+}
+
+#[test]
+fn a_restored_cluster_continues_the_restore_of_a_topic() {
+    assert_restored_topic_outlives_its_cluster(Some(RATE));
+}
+
+#[test]
+fn a_restored_cluster_repeats_a_restore_whose_records_were_not_uploaded() {
+    assert_restored_topic_outlives_its_cluster(Some(
+        "remote.log.manager.copy.max.bytes.per.second",
+    ));
+}
+
+#[test]
+fn a_restored_cluster_keeps_the_transactions_of_a_topic_that_was_just_restored() {
+    assert_restored_topic_outlives_its_cluster(None);
 }

@@ -239,15 +239,26 @@ impl MetadataImage {
         self.restores.get(&topic)
     }
 
+    pub fn restores(&self) -> impl Iterator<Item = (TopicId, &Arc<TopicRestore>)> {
+        self.restores.iter().map(|(id, restore)| (*id, restore))
+    }
+
     pub fn running_restores(&self) -> impl Iterator<Item = (TopicId, &Arc<TopicRestore>)> {
-        let running = self.restores.iter().filter(|(_, it)| !it.is_complete());
-        running.map(|(id, restore)| (*id, restore))
+        self.restores().filter(|(_, it)| !it.is_complete())
+    }
+
+    pub fn is_being_restored(&self, topic: TopicId) -> bool {
+        self.restore_of(topic).is_some_and(|it| !it.is_complete())
+    }
+
+    pub fn is_restored(&self, topic: TopicId) -> bool {
+        self.restore_of(topic).is_some_and(|it| it.is_complete())
     }
 
     /// `None` if the topic has never been a mirror. During its restore, a topic is a mirror of the backup.
     pub fn mirror_role(&self, topic: &str) -> Option<Mirror> {
         let id = self.topics.id_of(topic)?;
-        if self.restore_of(id).is_some_and(|it| !it.is_complete()) {
+        if self.is_being_restored(id) {
             return Some(Mirror {
                 is_restore: true,
                 link: "".into(),

@@ -155,7 +155,8 @@ impl Broker {
     fn leader_epoch_of(&self, key: &ShareKey) -> Option<LeaderEpoch> {
         let image = self.metadata.image();
         let partition = image.topic_by_id(key.topic_id)?.partition(key.partition)?;
-        Some(partition.leader_epoch)
+        // Later leaders may copy the records below the start offset.
+        (!image.is_being_restored(key.topic_id)).then_some(partition.leader_epoch)
     }
 
     async fn apply_state_change(&self, change: &StateChange) -> Result<(), ErrorCode> {

@@ -86,6 +86,14 @@ async fn load(
     partition: &SharePartition,
     config: Arc<ShareGroupConfig>,
 ) -> Result<PartitionState, ErrorCode> {
+    // The state may be above the log end, and would be rewound.
+    if broker
+        .metadata
+        .image()
+        .is_being_restored(partition.key.topic_id)
+    {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
     let asked = PartitionState {
         leader_epoch: partition.led_since,
         ..PartitionState::default()

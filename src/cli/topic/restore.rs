@@ -65,6 +65,10 @@ struct Report<'a> {
     continued: bool,
     /// The time of the restored state.
     at: TimestampMs,
+    /// All records that were acknowledged before this time are restored. Null if that is unknown.
+    complete_to: Option<TimestampMs>,
+    /// Transactions that were committed after the restore point are aborted.
+    has_later_commits: bool,
     partitions: i32,
     replication_factor: i32,
     offsets: i64,
@@ -100,6 +104,8 @@ impl Restore {
             id: (!begun.topic_id.is_nil()).then(|| uuid64::to_string(begun.topic_id)),
             continued: begun.is_continued,
             at: begun.at_ms,
+            complete_to: Some(begun.complete_ms).filter(|time| *time > 0),
+            has_later_commits: begun.has_later_commits,
             partitions: begun.partitions,
             replication_factor: begun.replicas,
             offsets: begun.offsets,
@@ -132,6 +138,18 @@ impl Report<'_> {
             plural(self.partitions, "partition"),
             plural(self.offsets, "offset"),
         );
+        if let Some(time) = self.complete_to {
+            text += &format!(
+                "It is complete up to {}. Later records may be missing.\n",
+                shown(time)
+            );
+        } else if !self.continued {
+            text += "It is unknown up to which time it is complete.\n";
+        }
+        if self.has_later_commits {
+            text +=
+                "Later transactions are aborted, because some of their records may be missing.\n";
+        }
         let configs = self
             .configs
             .iter()

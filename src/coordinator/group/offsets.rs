@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::protocol::StrBytes;
+use uuid::Uuid;
 
 use super::record::offset::{OffsetCommitKey, OffsetCommitValue};
 use crate::shard::{Position, TransactionResult};
@@ -204,10 +205,14 @@ impl Offsets {
     }
 }
 
+/// If both ids are known and differ, the topic was deleted and created again.
+pub fn same_topic(committed: Uuid, asked: Uuid) -> bool {
+    committed.is_nil() || asked.is_nil() || committed == asked
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use uuid::Uuid;
 
     fn key(partition: i32) -> OffsetCommitKey {
         OffsetCommitKey {

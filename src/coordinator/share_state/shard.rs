@@ -137,6 +137,15 @@ impl State {
 }
 
 impl ShareShard {
+    /// Of the partitions that their groups have begun to read.
+    pub fn start_offsets(&self) -> impl Iterator<Item = (&ShareKey, Offset)> {
+        let all = self
+            .states
+            .iter()
+            .map(|(key, it)| (key, it.current.start_offset));
+        all.filter(|(_, offset)| *offset != NO_START)
+    }
+
     /// The records that remove all state at or above the ends of restored partitions.
     pub fn lowered(&self, end_of: impl Fn(&ShareKey) -> Option<Offset>) -> Vec<Record> {
         let lowered = self.states.iter().filter_map(|(key, state)| {

@@ -167,6 +167,12 @@ impl Tier {
             );
             return Err(ApiError::new(ErrorCode::PolicyViolation, message));
         }
+        if action == Action::Purge && request.ticket.is_nil() && self.is_restoring_a_topic() {
+            return Err(ApiError::new(
+                ErrorCode::PolicyViolation,
+                "a topic is being restored from the backup; wait for that, or delete the topic. `klamm cluster events` names it",
+            ));
+        }
         let uploading_bytes = self.points.keeper.lock().left_bytes;
         let mut requests = self.points.requests.lock();
         let mut ticket = request.ticket;

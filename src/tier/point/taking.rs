@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::assembly::{Assembly, Responses, coordinator_ends, is_repetition};
 use super::{STEP_TIMEOUT, nodes_of, request};
 use crate::Tier;
+use crate::changes::has_completed_restore;
 use crate::fetch::if_intact;
 use crate::format::names::{SnapshotKind, SnapshotName};
 use crate::format::snapshot::Snapshot;
@@ -110,7 +111,10 @@ impl Tier {
             });
             let is_asked = self.points.requests.lock().has_waiting();
             let may_repeat = last.is_some_and(|(began, _)| began.elapsed() > FIRST_RETRY);
-            let is_due = left.is_zero() || (may_repeat && self.has_lost_newest_point());
+            let has_succeeded = last.is_some_and(|(_, retry)| retry.is_none());
+            let is_due = left.is_zero()
+                || (may_repeat && self.has_lost_newest_point())
+                || (has_succeeded && self.newest_point_lacks_a_restore());
             if generation.is_none() || !(is_asked || is_due) {
                 let pause = generation.map_or(interval / 4, |_| left).min(IDLE_POLL);
                 let _ = timeout(pause, self.points.has_request.notified()).await;
@@ -205,6 +209,12 @@ impl Tier {
         newest.is_some_and(|(name, _)| {
             self.with_catalog(|it| it.names().contains(&name)) == Some(false)
         })
+    }
+
+    /// Until then, the backup of a restored topic depends on that of its original, which may expire soon.
+    fn newest_point_lacks_a_restore(&self) -> bool {
+        let image = self.broker.metadata.image();
+        (self.newest_known_point()).is_some_and(|(_, it)| has_completed_restore(&it.image, &image))
     }
 
     /// Of this owner, as the bucket has it now.

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::offsets::{Ends, Lowering};
+use super::offsets::{Ends, GroupProgress};
 use super::partition::PlannedPartition;
 use super::pieces::Piece;
 use super::plan::Plan;
@@ -40,7 +40,7 @@ struct Writer {
     /// Where it must begin at the latest.
     start: Offset,
     now: TimestampMs,
-    lowering: Option<Lowering>,
+    progress: Option<GroupProgress>,
 }
 
 fn failed(error: impl Display) -> RestoreError {
@@ -77,7 +77,7 @@ impl Logs {
                 // The progress of groups is lowered by what is downloaded, so all of it must be.
                 continues(log.partition())
                     && log.incomplete().is_none()
-                    && Lowering::of(&log.partition().topic).is_none()
+                    && GroupProgress::of(&log.partition().topic).is_none()
             });
         if let Some((_, error)) = opened.manager.delete_logs(outdated, target.now).pop() {
             return Err(failed(error));
@@ -141,7 +141,7 @@ impl Logs {
             log: blocking(opening).await.map_err(failed)?,
             start: planned.local_start(),
             now: self.target.now,
-            lowering: Lowering::of(&planned.name.topic),
+            progress: GroupProgress::of(&planned.name.topic),
         };
         let from = if writer.log.size() == 0 {
             writer.start
@@ -155,7 +155,7 @@ impl Logs {
         let (mut pieces, mut skipped) = (planned.batches(objects, from), Vec::new());
         while let Some(piece) = pieces.next().await {
             match piece {
-                // Its link brings the real markers, and needs their offsets.
+                // The real markers will arrive, and need their offsets.
                 Ok(piece) if piece.is_closing && planned.is_mirror => {}
                 Ok(piece) => {
                     on_progress(Progress::Downloaded(piece.downloaded));
@@ -210,8 +210,8 @@ impl Writer {
         self.log
             .append_as_follower(&piece.records, LeaderEpoch::MAX, self.now)
             .map_err(failed)?;
-        if let Some(lowering) = &mut self.lowering {
-            lowering.add(&piece.records);
+        if let Some(progress) = &mut self.progress {
+            progress.add(&piece.records);
         }
         Ok(())
     }
@@ -236,8 +236,8 @@ impl Writer {
         if self.log.size() == 0 {
             self.start_at(end)?;
         }
-        let lowering = self.lowering.take();
-        let lowered = lowering.map_or_else(Vec::new, |it| it.finish(ends, self.now));
+        let progress = self.progress.take();
+        let lowered = progress.map_or_else(Vec::new, |it| it.lowered(ends, self.now));
         let leader_epoch = leader_epoch.max(self.log.latest_epoch().unwrap_or(0));
         for batch in &lowered {
             let appended = self.log.append_built(

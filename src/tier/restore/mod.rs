@@ -28,7 +28,8 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 
 use self::logs::Logs;
-use self::offsets::{Ends, GroupOffsets};
+pub use self::offsets::GroupPosition;
+use self::offsets::{Ends, GroupProgress};
 pub use self::partition::PlannedPartition;
 pub use self::pieces::Piece;
 pub use self::plan::Plan;
@@ -37,13 +38,11 @@ pub use self::verify::{Rate, Verified};
 pub use self::wish::Wish;
 use crate::store::{Objects, StoreError};
 use klamm_base::config::protection;
-use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
 use klamm_base::disk::Disk;
 use klamm_base::ids::{BrokerId, TimestampMs};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::tasks::blocking;
 use klamm_controller::quorum::recovery::{RecoveryError, founding};
-use klamm_coordinator::group::record::offset::{OffsetCommitKey, OffsetCommitValue};
 use klamm_protocol::backup::ListBackupsResponse;
 
 #[derive(Debug, thiserror::Error)]
@@ -218,33 +217,30 @@ pub fn verify(
 }
 
 impl Plan {
-    /// The committed offsets of all groups in a topic. None is above the end of its partition.
-    pub async fn group_offsets(
+    /// The positions of all groups in a topic. None is above the end of its partition.
+    pub async fn group_positions(
         &self,
         objects: &Objects,
         topic: &str,
-    ) -> Result<Vec<(OffsetCommitKey, OffsetCommitValue)>, RestoreError> {
-        let (ends, mut all) = (Ends::of(&self.partitions), Vec::new());
-        for planned in self
-            .partitions
-            .iter()
-            .filter(|it| *it.name.topic == *CONSUMER_OFFSETS)
-        {
-            let (mut pieces, mut offsets) = (planned.batches(objects, 0), GroupOffsets::default());
+    ) -> Result<Vec<GroupPosition>, RestoreError> {
+        let ends = Ends::of(&self.partitions);
+        let Some(topic) = self.snapshot.image.topic(topic) else {
+            return Ok(Vec::new());
+        };
+        let mut all = Vec::new();
+        for planned in &self.partitions {
+            let Some(mut progress) = GroupProgress::of(&planned.name.topic) else {
+                continue;
+            };
+            let mut pieces = planned.batches(objects, 0);
             while let Some(piece) = pieces.next().await.transpose()? {
-                offsets = blocking(move || {
-                    offsets.add(&piece.records);
-                    offsets
+                progress = blocking(move || {
+                    progress.add(&piece.records);
+                    progress
                 })
                 .await;
             }
-            let own = offsets
-                .finish()
-                .filter(|(key, _)| key.topic.as_str() == topic);
-            all.extend(own.map(|(key, value)| {
-                let value = ends.lowered(&key, &value).unwrap_or(value);
-                (key, value)
-            }));
+            all.extend(progress.positions(topic, &ends));
         }
         Ok(all)
     }

@@ -10,6 +10,8 @@ use super::partition::PlannedPartition;
 use crate::format::names::Folder;
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE};
 use klamm_base::ids::{NO_LEADER_EPOCH, Offset, ProducerId, TimestampMs};
+use klamm_base::metadata::TopicImage;
+use klamm_coordinator::group::offsets::same_topic;
 use klamm_coordinator::group::record::Record;
 use klamm_coordinator::group::record::offset::{OffsetCommitKey, OffsetCommitValue};
 use klamm_coordinator::shard::{Position, Shard};
@@ -122,13 +124,22 @@ impl GroupOffsets {
     }
 }
 
-/// For one partition of a coordinator's topic.
-pub enum Lowering {
+/// Where a group continues in a partition.
+pub struct GroupPosition {
+    pub group: String,
+    pub is_share: bool,
+    pub partition: i32,
+    pub offset: Offset,
+    pub metadata: String,
+}
+
+/// In one partition of a coordinator's topic.
+pub enum GroupProgress {
     Offsets(GroupOffsets),
     Shares(ShareShard),
 }
 
-impl Lowering {
+impl GroupProgress {
     pub fn of(topic: &str) -> Option<Self> {
         match topic {
             CONSUMER_OFFSETS => Some(Self::Offsets(GroupOffsets::default())),
@@ -160,8 +171,42 @@ impl Lowering {
         }
     }
 
+    pub fn positions(self, topic: &TopicImage, ends: &Ends) -> Vec<GroupPosition> {
+        let position =
+            |group: &str, is_share: bool, partition: i32, offset: Offset, metadata: &str| {
+                let folder = Folder {
+                    topic_id: topic.id,
+                    partition,
+                };
+                Some(GroupPosition {
+                    group: group.into(),
+                    is_share,
+                    partition,
+                    offset: offset.min(*ends.by_id.get(&folder)?),
+                    metadata: metadata.into(),
+                })
+            };
+        match self {
+            Self::Offsets(offsets) => offsets
+                .finish()
+                // At the restore point, the name may have belonged to an earlier topic.
+                .filter(|(key, value)| {
+                    *key.topic == *topic.name && same_topic(value.topic_id, topic.id)
+                })
+                .filter_map(|(key, it)| {
+                    position(&key.group, false, key.partition, it.offset, &it.metadata)
+                })
+                .collect(),
+            Self::Shares(shard) => shard
+                .start_offsets()
+                .filter(|(key, _)| key.topic_id == topic.id)
+                .filter_map(|(key, offset)| position(&key.group, true, key.partition, offset, ""))
+                .collect(),
+        }
+    }
+
     /// One batch for each change.
-    pub fn finish(self, ends: &Ends, now: TimestampMs) -> Vec<Bytes> {
+    pub fn lowered(self, ends: &Ends, now: TimestampMs) -> Vec<Bytes> {
         let encoded: Vec<(Bytes, Option<Bytes>)> = match self {
             Self::Offsets(offsets) => {
                 let lowered = offsets.finish().filter_map(|(key, value)| {

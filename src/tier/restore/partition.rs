@@ -8,7 +8,7 @@ use super::wish::Wish;
 use crate::fetch::{Tree, if_intact};
 use crate::format::manifest::Manifest;
 use crate::format::names::{Folder, Kind, Object};
-use crate::format::point::{Saved, TailPart};
+use crate::format::point::{Behind, Saved, TailPart};
 use crate::format::snapshot::Snapshot;
 use crate::listing::Listing;
 use crate::store::{Objects, StoreError};
@@ -46,6 +46,9 @@ pub struct PlannedPartition {
     pub complete_ms: TimestampMs,
     /// Objects that should be there. Without [`Wish::accepts_missing`], they prevent the restore.
     pub missing: Vec<String>,
+    /// Where the restore of its topic ends, if that was not complete at the restore point.
+    pub restore_end: Option<Offset>,
+    /// A link or the restore of its topic appends the next records.
     pub(super) is_mirror: bool,
     /// At least that of every uploaded batch.
     pub(super) leader_epoch: LeaderEpoch,
@@ -59,6 +62,8 @@ pub(super) struct Asked<'a> {
     pub folder: Folder,
     pub registration: &'a PartitionRegistration,
     pub kind: TopicKind,
+    /// See [`PlannedPartition::restore_end`].
+    pub restore_end: Option<Offset>,
     pub is_uploaded: bool,
     pub wish: &'a Wish,
     pub snapshot: &'a Snapshot,
@@ -81,16 +86,25 @@ impl Asked<'_> {
         let (snapshot, folder) = (self.point.filter(|_| self.is_uploaded)?, self.folder);
         let point = snapshot.point.as_ref()?;
         let topic = snapshot.image.topic_by_id(folder.topic_id);
-        let Some(registration) = topic.and_then(|it| it.partition(folder.partition)) else {
-            return Some(Base {
-                saved: Saved::default(),
-                uploads: None,
-                time: point.time,
-            });
+        let registration = topic.and_then(|it| it.partition(folder.partition));
+        let mut saved = match registration {
+            Some(_) => point.partitions.get(&folder)?.clone(),
+            None => Saved::default(),
         };
+        if let Some(end) = self.restore_end {
+            if saved.end == 0 {
+                saved.start = self.registration.deleted_before;
+                saved.end = saved.start;
+            }
+            // The restored transactions were committed long before they were copied.
+            saved.behind = Some(Behind {
+                complete_ms: saved.behind.map_or(point.time, |it| it.complete_ms),
+                commits_to: saved.commits_to().max(end),
+            });
+        }
         Some(Base {
-            saved: point.partitions.get(&folder)?.clone(),
-            uploads: registration.uploads().cloned(),
+            saved,
+            uploads: registration.and_then(|it| it.uploads().cloned()),
             time: point.time,
         })
     }
@@ -140,6 +154,7 @@ impl Asked<'_> {
             uploaded_end: newest.as_ref().map_or(0, |(_, it)| it.end),
             complete_ms: self.complete_ms(base.as_ref(), &known, newest.as_ref()),
             missing: Vec::new(),
+            restore_end: self.restore_end,
             is_mirror: self.kind == TopicKind::Mirror,
             leader_epoch: listing
                 .objects()
@@ -165,6 +180,7 @@ impl Asked<'_> {
                 planned.take_point(base.saved, choice, newest, self.kind);
             }
         }
+        planned.is_mirror |= self.restore_end.is_some_and(|end| planned.end < end);
         missing.extend(planned.faults(&listing));
         missing.dedup();
         planned.missing = missing.into_iter().map(|it| self.folder.path(it)).collect();

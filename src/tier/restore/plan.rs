@@ -19,6 +19,7 @@ use klamm_base::config::{Overrides, Settings, TopicConfig};
 use klamm_base::coordinator_topics::has_progress_of_groups;
 use klamm_base::ids::{NO_LEADER, TimestampMs, TopicId, TopicPartition};
 use klamm_base::metadata::links::MirrorState;
+use klamm_base::metadata::restores::TopicRestore;
 use klamm_base::metadata::{
     ConfigResource, MetadataDelta, MetadataImage, MetadataRecord, ResourceType, TopicImage,
 };
@@ -51,7 +52,7 @@ fn kind_of(image: &MetadataImage, topic: &str, config: &TopicConfig) -> TopicKin
         TopicKind::Groups
     } else if image
         .mirror_role(topic)
-        .is_some_and(|it| it.state != MirrorState::Promoted)
+        .is_some_and(|it| !it.is_restore && it.state != MirrorState::Promoted)
     {
         TopicKind::Mirror
     } else if has_retention {
@@ -174,8 +175,11 @@ impl Plan {
         let settings = ClusterSettings::of(NO_LEADER, &Settings::default(), image).settings;
         for topic in image.topics().iter().filter(is_chosen) {
             let config = config_of(&settings, image, &topic.name);
+            let is_restored = point.unwrap_or(&self.snapshot).image.is_restored(topic.id);
+            let restore = image.restore_of(topic.id).filter(|_| !is_restored);
             for (partition, registration) in topic.iter() {
                 let asked = Asked {
+                    restore_end: restore.and_then(|it| it.ends.get(partition as usize).copied()),
                     name: TopicPartition::new(topic.name.clone(), partition),
                     folder: Folder {
                         topic_id: topic.id,
@@ -214,6 +218,26 @@ impl Plan {
         ClusterSettings::overrides_of_nodes(&self.snapshot.image)
     }
 
+    /// The restores of topics that had not ended at the restore point. The metadata may be ahead of their records,
+    /// or behind.
+    fn continued_restores(&self) -> impl Iterator<Item = MetadataRecord> {
+        let topics = self
+            .partitions
+            .chunk_by(|a, b| a.folder.topic_id == b.folder.topic_id);
+        topics.filter_map(|partitions| {
+            let topic_id = partitions[0].folder.topic_id;
+            let restore = partitions[0]
+                .restore_end
+                .and(self.snapshot.image.restore_of(topic_id))?;
+            let pending = partitions.iter().filter(|it| it.is_mirror);
+            let restore = Arc::new(TopicRestore {
+                pending: pending.map(|it| it.folder.partition).collect(),
+                ..restore.at_beginning()
+            });
+            Some(MetadataRecord::TopicRestore { topic_id, restore })
+        })
+    }
+
     /// The metadata of the snapshot, with the chosen topics and manifests.
     pub(super) fn image(&self, now: TimestampMs) -> MetadataImage {
         let mut image = self.snapshot.image.clone();
@@ -240,16 +264,7 @@ impl Plan {
         }
         let changes = self.partitions.iter().map(|it| Box::new(it.change(now)));
         records.extend(changes.map(MetadataRecord::PartitionChange));
-        // The metadata may be newer than the records, so a restore of a topic takes all its steps again.
-        let running = image
-            .running_restores()
-            .filter(|(id, _)| planned.contains(id));
-        records.extend(
-            running.map(|(topic_id, restore)| MetadataRecord::TopicRestore {
-                topic_id,
-                restore: Arc::new(restore.at_beginning()),
-            }),
-        );
+        records.extend(self.continued_restores());
         records.extend(self.kept_configs().into_iter().map(|(key, value)| {
             MetadataRecord::Config {
                 resource: ConfigResource {

@@ -13,12 +13,14 @@ use tokio::time::timeout;
 
 use super::{Step, batches};
 use crate::Tier;
-use crate::restore::{Plan, PlannedPartition};
+use crate::restore::{GroupPosition, Plan, PlannedPartition};
 use klamm_base::ErrorCode;
-use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, TopicId};
+use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, TopicId, TopicPartition};
 use klamm_base::metadata::restores::TopicRestore;
 use klamm_base::tasks::blocking;
+use klamm_client::Client;
 use klamm_client::link::groups::CopiedOffset;
+use klamm_network::connection::ClientError;
 use klamm_replica::partition::{Acks, Awaited, MirrorOffsets, OffsetWatch, Partition};
 use klamm_replica::waiters::Signal;
 
@@ -136,19 +138,28 @@ impl Job {
             .get()
             .ok_or("the node is starting")?;
         let objects = self.tier.objects().map_err(|error| error.to_string())?;
-        let found = plan.group_offsets(objects, &self.restore.source).await;
-        let mut groups = BTreeMap::<_, Vec<CopiedOffset>>::new();
-        for (key, value) in found.map_err(|error| error.to_string())? {
-            groups.entry(key.group).or_default().push(CopiedOffset {
-                topic_id: self.topic_id,
-                partition: key.partition,
-                offset: value.offset,
-                metadata: value.metadata,
-            });
+        let found = plan.group_positions(objects, &self.restore.source).await;
+        let mut groups = BTreeMap::<(String, bool), Vec<GroupPosition>>::new();
+        for position in found.map_err(|error| error.to_string())? {
+            let group = (position.group.clone(), position.is_share);
+            groups.entry(group).or_default().push(position);
         }
-        let commits = stream::iter(groups).map(|(group, offsets)| async move {
-            match client.commit_restored(&group, &offsets).await {
-                // A client has committed since, or the name now belongs to a share group.
+        let commits = stream::iter(groups).map(|((group, is_share), positions)| async move {
+            let result = if is_share {
+                self.set_start_offsets(client, &group, positions).await
+            } else {
+                let offsets = positions.into_iter().map(|position| CopiedOffset {
+                    topic_id: self.topic_id,
+                    partition: position.partition,
+                    offset: position.offset,
+                    metadata: position.metadata.into(),
+                });
+                client
+                    .commit_restored(&group, &Vec::from_iter(offsets))
+                    .await
+            };
+            match result.or_else(|error| error.code().map(Some).ok_or(error)) {
+                // A client has committed since, or the name now belongs to a group of another type.
                 Ok(None | Some(ErrorCode::PolicyViolation | ErrorCode::GroupIdNotFound)) => Ok(()),
                 // The status must not name the group to clients that may not see it.
                 Ok(Some(code)) => Err(format!("a commit has failed with {code}")),
@@ -159,6 +170,28 @@ impl Job {
             .buffer_unordered(PARALLEL_COMMITS)
             .try_collect()
             .await
+    }
+
+    async fn set_start_offsets(
+        &self,
+        client: &Client,
+        group: &str,
+        positions: Vec<GroupPosition>,
+    ) -> Result<Option<ErrorCode>, ClientError> {
+        let image = Arc::clone(&self.tier.broker.metadata.image());
+        let Some(topic) = image.topic_by_id(self.topic_id) else {
+            return Ok(None);
+        };
+        let starts = positions.iter().map(|position| {
+            (
+                TopicPartition::new(topic.name.clone(), position.partition),
+                position.offset,
+            )
+        });
+        let results = client
+            .set_share_offsets(group, &BTreeMap::from_iter(starts))
+            .await?;
+        Ok(results.into_values().find_map(Result::err))
     }
 }
 

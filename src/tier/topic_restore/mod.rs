@@ -136,7 +136,7 @@ impl Tier {
             let name = &image.topic_by_id(id)?.name;
             let concern = Concern {
                 problem: self.restore_problem(id, name)?,
-                advice: format!("The node keeps trying, and clients of the topic wait. To give the restore up, run `klamm topic delete {name}`."),
+                advice: format!("The node keeps trying. Meanwhile, clients of the topic wait, and no restore point expires. To give the restore up, run `klamm topic delete {name}`."),
             };
             Some((name.to_string(), concern))
         });

@@ -138,12 +138,9 @@ impl Tier {
             .filter(|it| it.folder.topic_id == original.id);
         let planned: Vec<&PlannedPartition> = planned.collect();
         check_complete(source, &planned)?;
-        if backup
-            .restore_of(original.id)
-            .is_some_and(|it| !it.is_complete())
-        {
+        if planned.iter().any(|it| it.restore_end.is_some()) {
             return Err(refused(format!(
-                "Topic {source} was itself being restored at that time. Choose another time with --at."
+                "Topic {source} was itself being restored at the restore point before that time. Choose another time with --at."
             )));
         }
         let last_snapshot = plan
@@ -202,6 +199,8 @@ impl Tier {
             offsets,
             configs: settings(configs),
             expired_before_ms,
+            complete_ms: planned.iter().map(|it| it.complete_ms).min().unwrap_or(0),
+            has_later_commits: planned.iter().any(|it| it.aborts_from.is_some()),
             ..RestoreTopicResponse::default()
         })
     }

@@ -116,15 +116,15 @@ async fn committed_records(
 }
 
 async fn offsets(objects: &Objects, plan: &Plan) -> Result<Vec<(Register, i64)>, String> {
-    let found = plan.group_offsets(objects, COMMITTED.0.name()).await;
+    let found = plan.group_positions(objects, COMMITTED.0.name()).await;
     let found = found.map_err(|error| error.to_string())?;
     let groups = VERSIONS.map(|it| (id_of(it), Register::TransactionalOffset(it)));
     let groups = groups
         .into_iter()
         .chain([(APPLICATION, Register::ProcessedOffset)]);
     let of_group = |(group, register): (&str, Register)| {
-        let own = found.iter().find(|(key, _)| key.group.as_str() == group);
-        (register, own.map_or(-1, |(_, value)| value.offset))
+        let own = found.iter().find(|it| it.group == group);
+        (register, own.map_or(-1, |it| it.offset))
     };
     Ok(groups.map(of_group).collect())
 }

@@ -59,6 +59,12 @@ async fn alter(
                 if it.start_offset < 0 {
                     return Err(ErrorCode::InvalidRequest);
                 }
+                // A late request of a restore must not undo the work of the group.
+                let is_in_use =
+                    image.is_restored(topic.id) && image.mirror_role(&topic.name).is_none();
+                if session.node().is_some() && is_in_use {
+                    return Err(ErrorCode::PolicyViolation);
+                }
                 Ok(offsets.insert((topic.id, it.partition_index), it.start_offset))
             });
             AlterShareGroupOffsetsResponsePartition::default()

@@ -17,9 +17,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::GroupShard;
-use super::fetch::same_topic;
 use super::group::Group;
 use crate::group::classic::{ClassicGroup, State};
+use crate::group::offsets::same_topic;
 use crate::group::record::offset::{OffsetCommitKey, OffsetCommitValue};
 use crate::group::record::{Record, STRING_MAX, fits, owned};
 use crate::group::request::Sender;

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::GroupShard;
 use super::group::Group;
-use crate::group::offsets::Committed;
+use crate::group::offsets::{Committed, same_topic};
 use klamm_base::ErrorCode;
 
 /// The result for a partition without a committed offset.
@@ -133,9 +133,4 @@ fn validate(group: Option<&Group>, request: &OffsetFetchRequestGroup) -> Result<
     };
     let is_current = epoch.ok_or(ErrorCode::UnknownMemberId)? == request.member_epoch;
     is_current.then_some(()).ok_or(ErrorCode::StaleMemberEpoch)
-}
-
-/// If both ids are known and differ, the topic was deleted and created again.
-pub(super) fn same_topic(committed: Uuid, asked: Uuid) -> bool {
-    committed.is_nil() || asked.is_nil() || committed == asked
 }

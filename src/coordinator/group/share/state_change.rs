@@ -165,7 +165,7 @@ impl ShareGroup {
         })
     }
 
-    /// Begins a change that an operator has requested.
+    /// Begins a change that an operator or the restore of a topic has requested.
     pub fn change_offsets(
         &mut self,
         at: &At,
@@ -173,7 +173,9 @@ impl ShareGroup {
         change: OffsetChange,
         metadata: &MetadataImage,
     ) -> Result<StateChange, ApiError> {
-        if !self.members.is_empty() {
+        // No member gets records of such a topic.
+        let is_restore = matches!(&change, OffsetChange::Set(offsets) if offsets.keys().all(|(id, _)| metadata.is_being_restored(*id)) && !offsets.is_empty());
+        if !self.members.is_empty() && !is_restore {
             return refuse(
                 ErrorCode::NonEmptyGroup,
                 format!("Group {} has members. Stop them first.", self.id),

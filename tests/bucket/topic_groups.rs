@@ -1,0 +1,63 @@
+//! The groups of a topic that `klamm topic restore` brings back.
+
+use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ShareGroupHeartbeatRequest};
+
+use super::restore::{DEFAULT_INTERVAL, await_snapshot, offsets_of};
+use super::*;
+use crate::support::everyday::text;
+use crate::support::share::{ACCEPT, GROUP, Session, create_group};
+use crate::transactions::by_hand::patiently;
+
+#[test]
+fn groups_with_members_continue_where_they_were() {
+    let (mut site, _directory) = Site::with_directory(&[]);
+    site.at.ok("topic create jobs");
+    write(&mut site.client, "jobs", 0..5);
+    assert_eq!(site.client.commit("billing", "jobs", 3), None);
+    create_group(site.node.address(), "jobs", &[]);
+    let mut worker = Session::open(site.node.address(), "jobs", 0).unwrap();
+    assert_eq!(worker.take(2), [(0, 1), (1, 1)]);
+    worker.acknowledge(&[(0, ACCEPT), (1, ACCEPT)]).unwrap();
+    let topics = Some(vec![topic_name("jobs")]);
+    let consumer = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(text("billing").into())
+        .with_member_id(text("consumer"))
+        .with_rebalance_timeout_ms(60_000)
+        .with_topic_partitions(Some(Vec::new()))
+        .with_subscribed_topic_names(topics.clone());
+    let member = ShareGroupHeartbeatRequest::default()
+        .with_group_id(text(GROUP).into())
+        .with_member_id(text("worker"))
+        .with_subscribed_topic_names(topics);
+    assert_eq!(site.client.call(1, &consumer).error_code, 0);
+    assert_eq!(site.client.call(1, &member).error_code, 0);
+    site.at.ok("backup now");
+    site.client.delete_topic("jobs");
+
+    for name in ["jobs", "beside"] {
+        site.at.ok(&format!("topic restore jobs --as {name}"));
+        assert_eq!(patiently(|| site.client.committed("billing", name)), Ok(3));
+        assert_eq!(site.client.call(1, &member).error_code, 0);
+        let mut worker = Session::open(site.node.address(), name, 0).unwrap();
+        assert_eq!(worker.take(1)[0].0, 2);
+        site.at.ok("backup now");
+    }
+}
+
+#[test]
+fn offsets_of_an_earlier_topic_with_the_same_name_do_not_return() {
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok("topic create t");
+    write(&mut site.client, "t", 0..5);
+    assert_eq!(site.client.commit("g", "t", 5), None);
+    let point = site.at.json("backup now")["restore_point"].clone();
+    site.client.delete_topic("t");
+    site.at.ok("topic create t");
+    write(&mut site.client, "t", 0..40);
+    await_snapshot(&site.at, &directory, |it| {
+        offsets_of(it, "t").is_some_and(|it| it.end > 30)
+    });
+    let report = site.at.json("topic restore t --as copy");
+    assert_eq!(report["complete_to"], point);
+    assert_eq!(patiently(|| site.client.committed("g", "copy")), Ok(-1));
+}
