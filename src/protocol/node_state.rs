@@ -12,6 +12,10 @@ pub const UNCLEAN_ELECTION: &str = "unclean-election";
 pub const END_SET_ASIDE: &str = "end-set-aside";
 /// The kind of the concern that DNS look-ups are slow. The cluster works, so the status only warns.
 pub const SLOW_LOOKUPS: &str = "slow-lookups";
+/// The kind of the concern that a topic is being restored. The status only warns.
+pub const RESTORING_TOPIC: &str = "restoring-topic";
+/// The kind of the concern that a node downloads records from the bucket. The status only warns.
+pub const DOWNLOADING: &str = "downloading";
 /// The kind of the event that a replica was elected after a crash, and a longer log has appeared since.
 pub const SHORTER_LOG: &str = "shorter-log";
 

@@ -44,6 +44,10 @@ fields! {
         complete_ms: i64,
         /// Transactions that were committed after the restore point are aborted.
         has_later_commits: bool,
+        /// A partition is larger than `retention.bytes`.
+        exceeds_retention_bytes: bool,
+        /// The last times of other deleted topics with the same name.
+        other_deletions_ms: Vec<i64>,
     }
 
     DescribeRestoreRequest {
@@ -70,6 +74,7 @@ fields! {
         /// By partition.
         starts: Vec<i64>,
         ends: Vec<i64>,
+        has_members: bool,
         replication_factor: i16,
         configs: Vec<Setting>,
         is_dry_run: bool,

@@ -92,7 +92,7 @@ impl Ownership {
             }
             Standing::Original => (
                 "this cluster was restored from the bucket, which still belongs to the original".into(),
-                format!("If the original is stopped for good, run {TAKE_OVER}. To keep both, stop this one, copy all objects to another prefix, start it with that URL, and take the copy over. Without the copy, its restored records cannot be read."),
+                format!("If the original is stopped for good, run {TAKE_OVER}. To keep both, stop this one, copy all objects to another prefix, start it with that URL, and take the copy over. An empty prefix does not work, because this cluster reads its restored records from the bucket."),
             ),
             Standing::Failed(why) => (
                 why.clone(),

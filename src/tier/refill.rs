@@ -16,6 +16,8 @@ use klamm_base::concerns::Concern;
 use klamm_base::ids::TopicPartition;
 use klamm_base::tasks::{Subtasks, blocking};
 use klamm_base::time::Mono;
+use klamm_client::words::plural;
+use klamm_protocol::node_state::DOWNLOADING;
 use klamm_replica::partition::Partition;
 use klamm_replica::uploaded::{Downloaded, UploadedRead};
 use klamm_replica::waiters::Signal;
@@ -79,6 +81,7 @@ impl Tier {
             self.broker
                 .concerns()
                 .replace(FAILING, self.refill_concern(&failures, now));
+            self.name_downloads(&names);
             if wanting.is_empty() && busy.is_empty() {
                 sleep_until(next_round).await;
                 let changed = self.broker.metadata.wait_until(|it| it.offset() != seen);
@@ -128,6 +131,20 @@ impl Tier {
                 .collect()
         })
         .await
+    }
+
+    fn name_downloads(&self, partitions: &HashSet<&TopicPartition>) {
+        let concern = partitions.iter().min().map(|first| Concern {
+            problem: format!(
+                "Node {} is downloading the older records of {} from the bucket, such as {first}.",
+                self.broker.id,
+                plural(partitions.len() as i64, "partition")
+            ),
+            advice: "Until that has ended, consumers read these records from the bucket.".into(),
+        });
+        self.broker
+            .concerns()
+            .replace(DOWNLOADING, concern.map(|it| (String::new(), it)));
     }
 
     fn note_refill_failure(

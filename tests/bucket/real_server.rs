@@ -241,8 +241,5 @@ fn upload_read_and_restore(url: &str, keys: &[String]) {
     site.await_offset("t", EARLIEST_LOCAL, 1210);
     assert_reads(&mut site.client, "t", 1190..1210);
     let said = site.node.said();
-    let mut unexpected = said
-        .lines()
-        .filter(|it| !it.contains("still belongs to the original"));
-    assert!(!unexpected.any(|it| it.contains("cannot")), "{said}");
+    assert!(!said.contains("cannot"), "{said}");
 }

@@ -94,6 +94,12 @@ fn all_replicas_download_also_those_that_are_added_later() {
         &format!("topic alter t {SWITCHED_OFF}"),
         &["only in the bucket"],
     );
+    eventually("the warning", || {
+        at.run("cluster status")
+            .stdout
+            .contains("is downloading")
+            .then_some(())
+    });
     at.ok(&format!(
         "config alter --broker-defaults --delete-config {RATE}"
     ));

@@ -1,6 +1,10 @@
 //! The groups of a topic that `klamm topic restore` brings back.
 
+use std::time::Duration;
+
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ShareGroupHeartbeatRequest};
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::{ClientConfig, Message};
 
 use super::restore::{DEFAULT_INTERVAL, await_snapshot, offsets_of};
 use super::*;
@@ -60,4 +64,43 @@ fn offsets_of_an_earlier_topic_with_the_same_name_do_not_return() {
     let report = site.at.json("topic restore t --as copy");
     assert_eq!(report["complete_to"], point);
     assert_eq!(patiently(|| site.client.committed("g", "copy")), Ok(-1));
+}
+
+/// The consumer has read records that the backup lacks.
+fn assert_running_consumer_skips_and_repeats_nothing(protocol: &str) {
+    let (mut site, _directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok("topic create t");
+    write(&mut site.client, "t", 0..2);
+    assert_eq!(site.client.commit("g", "t", 2), None);
+    site.at.ok("backup now");
+    write(&mut site.client, "t", 2..4);
+    let consumer: BaseConsumer = ClientConfig::new()
+        .set("bootstrap.servers", site.node.bootstrap())
+        .set("group.id", "g")
+        .set("group.protocol", protocol)
+        .set("auto.offset.reset", "earliest")
+        .create()
+        .unwrap();
+    consumer.subscribe(&["t"]).unwrap();
+    let poll = || Some(consumer.poll(Duration::from_millis(50))?.ok()?.offset());
+    assert_eq!([(); 2].map(|()| eventually("a record", poll)), [2, 3]);
+    site.client.delete_topic("t");
+    std::thread::scope(|scope| {
+        let restore = scope.spawn(|| site.at.ok("topic restore t"));
+        while !restore.is_finished() {
+            assert_eq!(poll(), None);
+        }
+    });
+    write(&mut site.client, "t", 2..6);
+    assert_eq!(eventually("a new record", poll), 2);
+}
+
+#[test]
+fn a_member_of_a_classic_group_gives_up_its_position() {
+    assert_running_consumer_skips_and_repeats_nothing("classic");
+}
+
+#[test]
+fn a_member_of_a_consumer_group_gives_up_its_position() {
+    assert_running_consumer_skips_and_repeats_nothing("consumer");
 }

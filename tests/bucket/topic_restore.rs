@@ -16,14 +16,17 @@ fn back_up(at: &Terminal) -> i64 {
     Clock::system().wall_ms()
 }
 
-/// Restores `t` as `copy`, and interrupts the command.
-fn begin_restore(bootstrap: &str) {
+/// Restores `t` under this name, and interrupts the command.
+fn begin_restore(bootstrap: &str, name: &str) {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_klamm"));
-    command.args(["topic", "restore", "t", "--as", "copy", "-b", bootstrap]);
+    command.args(["topic", "restore", "t", "--as", name, "-b", bootstrap]);
     let mut command = command.stdout(std::process::Stdio::null()).spawn().unwrap();
     let at = Terminal::of(bootstrap.into());
     eventually("the new topic", || {
-        at.ok("topic list").contains("copy").then_some(())
+        at.ok("topic list")
+            .split_whitespace()
+            .any(|it| it == name)
+            .then_some(())
     });
     command.kill().unwrap();
     command.wait().unwrap();
@@ -164,6 +167,18 @@ fn retention_that_would_delete_everything_needs_a_decision() {
             .ok("topic restore t --as u --dry-run -c retention.ms=1m")
             .contains(warning)
     );
+    let by_size = site
+        .at
+        .ok("topic restore t --as u --dry-run -c retention.bytes=1000");
+    assert!(by_size.contains("A larger retention.bytes"), "{by_size}");
+    site.at.ok("topic alter t --delete-config retention.ms");
+    let time = back_up(&site.at);
+    set_default(&site.at, "log.retention.ms=60000");
+    site.at.fails(
+        1,
+        &format!("topic restore t --as u --at {time}"),
+        &["would delete all"],
+    );
 }
 
 #[test]
@@ -183,7 +198,7 @@ fn clients_wait_while_a_restore_survives_its_command_and_its_leader() {
     at.ok(&format!(
         "config alter --broker-defaults --add-config {RATE}=1"
     ));
-    begin_restore(&cluster.bootstrap());
+    begin_restore(&cluster.bootstrap(), "copy");
     let leader = cluster.leader("copy", 0);
 
     let mut client = cluster.connect(leader);
@@ -267,8 +282,9 @@ fn a_running_restore_keeps_its_restore_point() {
     }
     site.client.delete_topic("t");
     set_default(&site.at, &format!("{RATE}=1"));
-    begin_restore(&site.node.bootstrap());
+    begin_restore(&site.node.bootstrap(), "copy");
     site.at.fails(1, "backup purge --yes", &["being restored"]);
+    site.await_status("Topic copy is being restored");
     set_default(&site.at, ONE_POINT);
     set_default(&site.at, "remote.copy.interval.ms=200");
     back_up(&site.at);
@@ -303,7 +319,7 @@ fn assert_restored_topic_outlives_its_cluster(stopped: Option<&str>) {
     if let Some(rate) = stopped {
         set_default(&site.at, &format!("{rate}=1"));
     }
-    begin_restore(&site.node.bootstrap());
+    begin_restore(&site.node.bootstrap(), "copy");
     if stopped != Some(RATE) {
         site.await_offset("copy", LATEST, 7);
     }
@@ -344,4 +360,32 @@ fn a_restored_cluster_repeats_a_restore_whose_records_were_not_uploaded() {
 #[test]
 fn a_restored_cluster_keeps_the_transactions_of_a_topic_that_was_just_restored() {
     assert_restored_topic_outlives_its_cluster(None);
+}
+
+#[test]
+fn later_topics_with_the_same_name_do_not_hide_a_deleted_one() {
+    let (mut site, _directory) = Site::with_directory(&[]);
+    site.tiered("t", &[2, 3]);
+    back_up(&site.at);
+    site.client.delete_topic("t");
+    set_default(&site.at, &format!("{RATE}=1"));
+    begin_restore(&site.node.bootstrap(), "t");
+    back_up(&site.at);
+    site.client.delete_topic("t");
+    for _ in 0..2 {
+        assert_eq!(site.at.json("topic restore t --dry-run")["offsets"], 5);
+        back_up(&site.at);
+    }
+
+    site.at.ok("topic create t");
+    back_up(&site.at);
+    site.at
+        .fails(1, "topic restore t", &["created the topic again"]);
+    let said = site.at.ok("topic restore t --as u --dry-run");
+    let (_, advice) = said.split_once("To restore that one, add ").unwrap();
+    let (option, _) = advice.split_once(".\n").unwrap();
+    let report = site
+        .at
+        .json(&format!("topic restore t --as u --dry-run {option}"));
+    assert_eq!(report["offsets"], 5);
 }

@@ -131,7 +131,7 @@ pub fn refusal(
         );
     }
     (has_released && after.cleanup_compact && !before.cleanup_compact).then_some(
-        "This topic cannot be compacted, because some of its records are only in the bucket. Remove its local retention, and wait until they have expired, or delete them.",
+        "This topic cannot be compacted, because some of its records are only in the bucket. Without a local retention, the nodes download them: check `klamm cluster status`, and try again later.",
     )
 }
 

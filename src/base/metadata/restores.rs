@@ -21,6 +21,8 @@ pub struct TopicRestore {
     pub pending: BTreeSet<i32>,
     /// The offsets of groups are committed.
     pub has_offsets: bool,
+    /// Members of groups may still have positions in a deleted topic with this name.
+    pub has_members: bool,
 }
 
 impl TopicRestore {
@@ -48,6 +50,7 @@ impl TopicRestore {
         let pending: Vec<i32> = self.pending.iter().copied().collect();
         w.list(&pending, |w, partition| w.i64(i64::from(*partition)));
         w.bool(self.has_offsets);
+        w.bool(self.has_members);
     }
 
     pub(super) fn read(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -59,6 +62,7 @@ impl TopicRestore {
             ends: r.list(1, Reader::i64)?,
             pending: r.list(1, Reader::i32)?,
             has_offsets: r.bool()?,
+            has_members: r.bool()?,
         })
     }
 }

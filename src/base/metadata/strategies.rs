@@ -564,6 +564,7 @@ fn any_restore() -> impl Strategy<Value = Arc<TopicRestore>> {
                 ends,
                 pending,
                 has_offsets,
+                has_members: at_ms % 2 == 0,
             })
         })
 }

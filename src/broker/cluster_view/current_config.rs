@@ -100,10 +100,12 @@ impl Effective {
         for name in changed.filter(|name| coordinator_topics::content(name).is_none()) {
             let own = image.configs().get(ResourceType::Topic, name);
             let has = |key, value| own.get(key).is_some_and(|text| text.trim() == value);
-            match has(FLUSH, "on-ack") || has(FLUSH_MESSAGES, "1") {
-                true => topics.insert(name.clone()),
-                false => topics.remove(name),
-            };
+            let is_restore = image.mirror_role(name).is_some_and(|it| it.is_restore);
+            if has(FLUSH, "on-ack") || has(FLUSH_MESSAGES, "1") || is_restore {
+                topics.insert(name.clone());
+            } else {
+                topics.remove(name);
+            }
         }
         let flushes = !topics.is_empty() && !has_bug(Bug::UnflushedCoordinators);
         self.flushes_coordinators.swap(flushes, Ordering::Relaxed) != flushes
@@ -145,6 +147,10 @@ impl Effective {
         let own = overrides(image.configs_of(&ConfigResource::topic(name)));
         let mut config = TopicConfig::resolve(&self.settings.load(), &own);
         config.mirror = image.mirror_role(name);
+        // The metadata would call the restore complete, although a power failure has undone a step.
+        if config.is_being_restored() {
+            config.flush = Flush::OnAck;
+        }
         config.has_remote_storage &= !coordinator_topics::is_never_uploaded(name);
         let is_refused = own.contains_key(FLUSH) && config.flush == Flush::Background;
         if self.flushes_coordinators.load(Ordering::Relaxed)
@@ -181,7 +187,30 @@ mod tests {
     use super::*;
     use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
     use klamm_base::metadata::MetadataRecord;
-    use klamm_controller::testing::apply;
+    use klamm_base::metadata::restores::TopicRestore;
+    use klamm_controller::testing::{World, apply};
+
+    #[test]
+    fn restored_records_and_offsets_wait_for_the_disk() {
+        let effective = Effective::new(1, Settings::default());
+        let mut world = World::new(&[1]);
+        let topic_id = world.create_on("t", &[&[1]]);
+        for is_complete in [false, true] {
+            let restore = Arc::new(TopicRestore {
+                has_offsets: is_complete,
+                ..TopicRestore::default()
+            });
+            apply(
+                &mut world.image,
+                &[MetadataRecord::TopicRestore { topic_id, restore }],
+            );
+            effective.follow_flush(&world.image, [&"t".into()].into_iter());
+            for name in ["t", CONSUMER_OFFSETS, SHARE_GROUP_STATE] {
+                let waits = effective.topic(&world.image, name).flush == Flush::OnAck;
+                assert_eq!(waits, !is_complete, "{name}");
+            }
+        }
+    }
 
     #[test]
     fn coordinators_wait_for_the_disk_while_a_topic_does() {

@@ -202,6 +202,8 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     if compares {
         broker.complete_agreement(new);
     }
+    // Before a member can commit its old position to the new topic.
+    announce_restores(broker, old, new);
     broker.metadata.show(new.clone());
     let is_promoted = |it: &ConfigResource| {
         old.active_mirror(&it.name).is_some() && new.active_mirror(&it.name).is_none()
@@ -222,6 +224,25 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
             .coordinator
             .notify_all(&ShareRequest::TopicsDeleted(ids));
         broker.groups.on_topics_deleted(deleted);
+    }
+}
+
+/// A new coordinator repeats this, because the previous one may have failed first.
+fn announce_restores(broker: &Broker, old: &MetadataImage, new: &MetadataImage) {
+    let led = |image: &MetadataImage| -> BTreeSet<i32> {
+        let logs = image
+            .topic(CONSUMER_OFFSETS)
+            .into_iter()
+            .flat_map(|it| it.iter());
+        logs.filter(|(_, it)| it.leader == broker.id)
+            .map(|(number, _)| number)
+            .collect()
+    };
+    for (id, _) in new.running_restores() {
+        let is_due = !old.is_being_restored(id) || !led(new).is_subset(&led(old));
+        if let Some(topic) = new.topic_by_id(id).filter(|_| is_due) {
+            broker.groups.on_restore_began(&topic.name);
+        }
     }
 }
 

@@ -75,6 +75,9 @@ struct Report<'a> {
     configs: BTreeMap<&'a str, &'a str>,
     /// Retention deletes the restored records from before this time.
     expired_before: Option<TimestampMs>,
+    exceeds_retention_bytes: bool,
+    /// The times for `--at` of other deleted topics with the same name.
+    other_deletions: &'a [TimestampMs],
 }
 
 impl Restore {
@@ -115,6 +118,8 @@ impl Restore {
                 .map(|it| (&*it.key, &*it.value))
                 .collect(),
             expired_before: begun.expired_before_ms,
+            exceeds_retention_bytes: begun.exceeds_retention_bytes,
+            other_deletions: &begun.other_deletions_ms,
         };
         if self.dry_run {
             return format.print(&report, || report.findings() + "Nothing was changed.\n");
@@ -124,7 +129,7 @@ impl Restore {
         }
         wait(client, name, &begun).await?;
         format.print(&report, || {
-            format!("Restored topic {name}, with the offsets of its groups.\n")
+            format!("Restored topic {name}. Groups have the offsets that they had at the restore point.\n")
         })
     }
 }
@@ -168,6 +173,16 @@ impl Report<'_> {
             text += &format!(
                 "After the restore, retention deletes the records from before {}. A longer retention.ms keeps them.\n",
                 shown(time)
+            );
+        }
+        if self.exceeds_retention_bytes {
+            text += "After the restore, retention may delete the oldest records. A larger retention.bytes keeps them.\n";
+        }
+        for time in self.other_deletions {
+            text += &format!(
+                "The backup has another topic {}, which was deleted. To restore that one, add --at {}.\n",
+                self.source,
+                shown(*time)
             );
         }
         text

@@ -8,14 +8,14 @@ use serde::Serialize;
 use super::facts::{Facts, Node, Replicated};
 use super::throttles::{Side, Throttle};
 use super::tolerance::{Tolerance, named, some_of, stops_without};
-use super::warnings::{self, Warning};
+use super::warnings::{self, Warning, warning_kind};
 use crate::bucket::Backup;
 use crate::configs::ConfigSource;
 use crate::words::{list, named_nodes, plural, size};
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
-use klamm_protocol::node_state::{SLOW_LOOKUPS, UNCLEAN_ELECTION};
+use klamm_protocol::node_state::UNCLEAN_ELECTION;
 
 pub const RECOVER: &str =
     "If the majority is lost for good, `klamm cluster recover` continues from a node that remains";
@@ -177,7 +177,7 @@ fn throttled(throttle: &Throttle) -> Problem {
 fn found_by_nodes(facts: &Facts, is_past: bool) -> Vec<Problem> {
     let mut seen = BTreeSet::new();
     let concerns = facts.nodes.values().flat_map(|node| &node.concerns);
-    let concerns = concerns.filter(|it| *it.kind != *SLOW_LOOKUPS);
+    let concerns = concerns.filter(|it| warning_kind(&it.kind).is_none());
     let concerns = concerns.filter(|it| it.is_past == is_past && seen.insert(it.problem.as_str()));
     let problems = concerns.map(|concern| Problem {
         kind: Kind::Found(concern.kind.replace('-', "_")),

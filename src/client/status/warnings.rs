@@ -9,11 +9,11 @@ use crate::words::{list, plural};
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
-use klamm_protocol::node_state::SLOW_LOOKUPS;
+use klamm_protocol::node_state::{DOWNLOADING, RESTORING_TOPIC, SLOW_LOOKUPS};
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Warning {
-    /// `low_min_isr`, `cordoned`, `leaving` or `slow_lookups`.
+    /// `low_min_isr`, `cordoned`, `leaving`, `slow_lookups`, `restoring_topic` or `downloading`.
     pub kind: &'static str,
     pub message: String,
     pub advice: String,
@@ -29,19 +29,29 @@ pub(super) fn warnings(facts: &Facts, tolerance: &Tolerance) -> Vec<Warning> {
         .into_iter()
         .flatten()
         .chain(leaving)
-        .chain(slow_lookups(facts))
+        .chain(found_by_nodes(facts))
         .collect()
 }
 
-fn slow_lookups(facts: &Facts) -> impl Iterator<Item = Warning> {
+/// The kind of the warning for a concern that is no problem.
+pub(super) fn warning_kind(concern: &str) -> Option<&'static str> {
+    match concern {
+        SLOW_LOOKUPS => Some("slow_lookups"),
+        RESTORING_TOPIC => Some("restoring_topic"),
+        DOWNLOADING => Some("downloading"),
+        _ => None,
+    }
+}
+
+fn found_by_nodes(facts: &Facts) -> impl Iterator<Item = Warning> {
     let concerns = facts.nodes.values().flat_map(|node| &node.concerns);
-    concerns
-        .filter(|it| *it.kind == *SLOW_LOOKUPS)
-        .map(|concern| Warning {
-            kind: "slow_lookups",
+    concerns.filter_map(|concern| {
+        Some(Warning {
+            kind: warning_kind(&concern.kind)?,
             message: concern.problem.to_string(),
             advice: concern.advice.to_string(),
         })
+    })
 }
 
 fn low_min_isr(topics: &[String]) -> Option<Warning> {

@@ -69,6 +69,7 @@ impl Controller {
             at_ms: request.at_ms,
             last_snapshot: request.last_snapshot,
             ends: ends.clone(),
+            has_members: request.has_members,
             ..TopicRestore::default()
         };
         records.push(MetadataRecord::TopicRestore {

@@ -126,6 +126,12 @@ impl GroupCoordinator {
             .notify_all(&GroupRequest::TopicsDeleted(topics.into()));
     }
 
+    /// Makes the subscribers of a topic join again. Each broker does so for its own shards.
+    pub fn on_restore_began(&self, topic: &str) {
+        self.shards
+            .notify_all(&GroupRequest::RestoreBegan(topic.to_owned().into()));
+    }
+
     /// Submits a request about a share group or a streams group.
     pub fn submit<T: Send + 'static>(
         &self,

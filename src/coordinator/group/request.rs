@@ -163,6 +163,8 @@ pub enum GroupRequest {
     /// The end marker of a transaction for this partition (WriteTxnMarkers).
     EndTransaction(EndOfTransaction),
     TopicsDeleted(Arc<[DeletedTopic]>),
+    /// The topic with this name is being restored from the backup.
+    RestoreBegan(StrBytes),
     Reconfigure(Arc<GroupConfig>),
 }
 

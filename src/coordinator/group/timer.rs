@@ -8,6 +8,8 @@ pub enum Timer {
     Session { group: StrBytes, member: StrBytes },
     /// A member must have revoked partitions.
     Revocation { group: StrBytes, member: StrBytes },
+    /// A member must give up its positions, because a topic is being restored.
+    Restore { group: StrBytes, member: StrBytes },
     /// The join phase of a rebalance ends.
     Join(StrBytes),
     /// Members must have requested their assignment.

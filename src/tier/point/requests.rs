@@ -170,7 +170,7 @@ impl Tier {
         if action == Action::Purge && request.ticket.is_nil() && self.is_restoring_a_topic() {
             return Err(ApiError::new(
                 ErrorCode::PolicyViolation,
-                "a topic is being restored from the backup; wait for that, or delete the topic. `klamm cluster events` names it",
+                "a topic is being restored from the backup; wait for that, or delete the topic. `klamm cluster status` names it",
             ));
         }
         let uploading_bytes = self.points.keeper.lock().left_bytes;

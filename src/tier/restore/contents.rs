@@ -73,7 +73,11 @@ pub(super) async fn deleted_topics(
             break;
         };
         let image = if_intact(objects.snapshot(names[at]).await)?.map(|it| it.image);
-        let gone = image.iter().flat_map(|it| it.topics().iter());
+        // A restore that was given up must not hide its original.
+        let gone = image.iter().flat_map(|image| {
+            let topics = image.topics().iter();
+            topics.filter(|it| !image.is_being_restored(it.id))
+        });
         let gone = gone.filter(|it| {
             present.topic_by_id(it.id).is_none() && coordinator_topics::content(&it.name).is_none()
         });

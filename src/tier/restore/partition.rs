@@ -392,6 +392,15 @@ impl PlannedPartition {
         self.sources(0).iter().map(|it| it.bytes()).sum()
     }
 
+    /// For each of its objects, the time from which retention counts.
+    pub(crate) fn retained_since(&self) -> impl Iterator<Item = TimestampMs> {
+        let manifests = self.manifest.iter().chain(&self.later);
+        let entries = manifests.flat_map(|(_, it)| &it.entries);
+        let entries = entries.filter(|it| it.end > self.start);
+        let tail = self.tail.iter().map(|_| self.marker_time);
+        entries.map(|it| it.retained_since()).chain(tail)
+    }
+
     pub fn has_backup(&self) -> bool {
         self.manifest.is_some() || self.later.is_some() || !self.tail.is_empty()
     }

@@ -41,6 +41,8 @@ pub struct Plan {
     pub damaged_snapshots: Vec<String>,
     /// The last time of the bucket's former owner, and its topics that this snapshot lacks.
     pub former: Option<(TimestampMs, Vec<String>)>,
+    /// With [`Wish::finds_deleted`]: the last times of other deleted topics with the same names.
+    pub other_deletions: Vec<TimestampMs>,
     /// In the order of their names.
     pub partitions: Vec<PlannedPartition>,
 }
@@ -70,13 +72,14 @@ impl Plan {
     ) -> Result<Self, RestoreError> {
         let catalog = read_catalog(objects).await?;
         let mut at = wish.at;
+        let mut other_deletions = Vec::new();
         if wish.finds_deleted && at.is_none() {
             let deleted = contents::deleted_topics(objects, &catalog, None).await?;
             let (_, newest) = first_intact(objects, &catalog.up_to(None), &mut Vec::new()).await?;
-            let absent = wish
-                .topics
-                .iter()
-                .filter(|name| newest.image.topic(name).is_none());
+            let absent = wish.topics.iter().filter(|name| {
+                let topic = newest.image.topic(name);
+                topic.is_none_or(|it| newest.image.is_being_restored(it.id))
+            });
             let last_seen = |name: &String| {
                 deleted
                     .iter()
@@ -85,6 +88,12 @@ impl Plan {
                     .max()
             };
             at = absent.filter_map(last_seen).min();
+            let named = deleted.iter().filter(|it| wish.topics.contains(&it.name));
+            other_deletions.extend(
+                named
+                    .map(|it| it.last_seen_ms)
+                    .filter(|time| Some(*time) != at),
+            );
         }
         let wish = Wish { at, ..wish };
         let mut damaged_snapshots = Vec::new();
@@ -123,6 +132,7 @@ impl Plan {
             point_name: point.as_ref().map(|(name, _)| *name),
             damaged_snapshots,
             former,
+            other_deletions,
             partitions: Vec::new(),
         };
         plan.check_topics()?;

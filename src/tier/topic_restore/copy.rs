@@ -1,6 +1,6 @@
 //! The steps of a restore on a leader. Each can be repeated, and fails with a part of a sentence.
 //!
-//! Invariant: a partition counts as restored only when its in-sync replicas have all its records.
+//! Invariant: a partition counts as restored only when its in-sync replicas have all its records on their disks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::OnceCell;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Step, batches};
 use crate::Tier;
@@ -25,6 +25,8 @@ use klamm_replica::partition::{Acks, Awaited, MirrorOffsets, OffsetWatch, Partit
 use klamm_replica::waiters::Signal;
 
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Two default heartbeats, with which the removed members of groups learn that they must give up their positions.
+const MEMBERS_NOTICE: Duration = Duration::from_secs(10);
 const PARALLEL_COMMITS: usize = 32;
 const NOT_LEADER: &str = "it does not lead the partition, or its log is offline";
 
@@ -42,7 +44,14 @@ impl Job {
         let plan = self.plan.get_or_try_init(|| self.read_plan()).await?;
         match step {
             Step::Offsets => self.commit_offsets(plan).await.map(|()| NO_LEADER_EPOCH),
-            Step::Partition(number) => self.copy(plan, number).await,
+            Step::Partition(number) => {
+                let noticed = Instant::now() + MEMBERS_NOTICE;
+                let leader_epoch = self.copy(plan, number).await?;
+                if number == 0 && self.restore.has_members {
+                    sleep_until(noticed).await;
+                }
+                Ok(leader_epoch)
+            }
         }
     }
 

@@ -26,6 +26,7 @@ use klamm_base::ids::{LeaderEpoch, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::tasks::Subtasks;
 use klamm_client::Client;
+use klamm_protocol::node_state::RESTORING_TOPIC;
 use klamm_protocol::restores::{ReportRestoreRequest, RestoredPartition};
 
 /// Each one holds some parts of an upload in memory.
@@ -63,6 +64,7 @@ impl Tier {
             let next_round = Instant::now() + ROUND;
             let own = self.own_steps(&image);
             plans.retain(|id, _| own.iter().any(|(topic_id, _)| topic_id == id));
+            self.name_running_restores(&image);
             let mut queue = self.review_failures(&image, own);
             if busy.is_empty() && image.running_restores().next().is_none() {
                 let has_work = |it: &MetadataImage| it.running_restores().next().is_some();
@@ -105,6 +107,25 @@ impl Tier {
             }
             self.report_steps(done).await;
         }
+    }
+
+    /// The controller's node speaks for all.
+    fn name_running_restores(&self, image: &MetadataImage) {
+        let running = image.running_restores().filter(|_| self.is_controller());
+        let concerns = running.filter_map(|(id, restore)| {
+            let name = &image.topic_by_id(id)?.name;
+            let concern = Concern {
+                problem: format!(
+                    "Topic {name} is being restored from the backup, and its clients wait."
+                ),
+                advice: format!(
+                    "`klamm topic restore {} --as {name}` shows the progress.",
+                    restore.source
+                ),
+            };
+            Some((name.to_string(), concern))
+        });
+        self.broker.concerns().replace(RESTORING_TOPIC, concerns);
     }
 
     /// The steps that this node has yet to do.

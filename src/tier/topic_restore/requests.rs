@@ -67,17 +67,6 @@ fn check_complete(source: &str, planned: &[&PlannedPartition]) -> Result<(), Api
     Ok(())
 }
 
-/// The time from which retention counts for the oldest upload.
-fn oldest_ms(topic: &TopicImage) -> TimestampMs {
-    let manifests = topic
-        .iter()
-        .filter_map(|(_, it)| it.uploads()?.manifest.as_ref());
-    let times = manifests
-        .filter(|it| it.entries > 0)
-        .map(|it| it.oldest.retained_since);
-    times.min().unwrap_or(TimestampMs::MAX)
-}
-
 impl Tier {
     pub(crate) fn attach_restores(self: &Arc<Self>) {
         let _ = (self.broker.front.restores).set(Box::new(Entrance(Arc::downgrade(self))));
@@ -170,23 +159,22 @@ impl Tier {
                 .filter(|it| *it <= nodes)
                 .map_or(-1, |it| it as i16),
             configs: settings(configs.clone()),
+            has_members: false,
             is_dry_run: true,
         };
         // The controller validates the configs, which must precede their use here.
         let mut begun = controller.begin_restore(begin.clone()).await?;
+        let times = || planned.iter().flat_map(|it| it.retained_since());
         let ages = Ages {
-            oldest_ms: oldest_ms(original),
-            newest_ms: if offsets > 0 {
-                plan.at
-            } else {
-                TimestampMs::MAX
-            },
+            oldest_ms: times().min().unwrap_or(TimestampMs::MAX),
+            newest_ms: times().max().unwrap_or(TimestampMs::MAX),
         };
         let defaults = ClusterSettings::of(self.broker.id, &Settings::default(), &image).settings;
         let config = TopicConfig::resolve(&defaults, &configs);
         let expired_before_ms =
             rules::expired_before(&config, request, ages, self.broker.record_time())?;
         if !request.is_dry_run {
+            begin.has_members = request.name == *source && self.may_have_members().await;
             begin.is_dry_run = false;
             begun = controller.begin_restore(begin).await?;
             let _ = timeout(CONTROLLER_TIMEOUT, self.broker.catch_up()).await;
@@ -199,10 +187,20 @@ impl Tier {
             offsets,
             configs: settings(configs),
             expired_before_ms,
+            exceeds_retention_bytes: planned
+                .iter()
+                .any(|it| rules::is_too_large(&config, it.bytes())),
+            other_deletions_ms: plan.other_deletions.clone(),
             complete_ms: planned.iter().map(|it| it.complete_ms).min().unwrap_or(0),
             has_later_commits: planned.iter().any(|it| it.aborts_from.is_some()),
             ..RestoreTopicResponse::default()
         })
+    }
+
+    async fn may_have_members(&self) -> bool {
+        let listing = async { self.topic_restores.client.get()?.list_groups().await.ok() };
+        let groups = timeout(NODE_TIMEOUT, listing).await.ok().flatten();
+        groups.is_none_or(|all| all.iter().any(|it| it.state != "Empty"))
     }
 
     async fn describe_restore(

@@ -75,7 +75,7 @@ pub(super) fn new_configs(backup: &MetadataImage, request: &RestoreTopicRequest)
 pub(super) struct Ages {
     /// Retention deletes the oldest records once this time has expired.
     pub oldest_ms: TimestampMs,
-    /// No record was written after this time.
+    /// The same for the newest records.
     pub newest_ms: TimestampMs,
 }
 
@@ -97,7 +97,12 @@ pub(super) fn expired_before(
             config.retention_ms
         )));
     }
-    Ok((ages.oldest_ms.min(ages.newest_ms) < limit).then_some(limit))
+    Ok((ages.oldest_ms < limit).then_some(limit))
+}
+
+/// Whether retention may delete records of a partition with this size.
+pub(super) fn is_too_large(config: &TopicConfig, bytes: u64) -> bool {
+    config.cleanup_delete && u64::try_from(config.retention_bytes).is_ok_and(|limit| bytes > limit)
 }
 
 #[cfg(test)]

@@ -214,7 +214,7 @@ impl Protection {
             [] => Ok(()),
             losses => Err(format!(
                 "this node would be more open than at its last start: {}\n \
-                 = help: start it with its configuration (--config FILE), or restore the directory `security` of --secure\n \
+                 = help: start it with its configuration (--config FILE), or restore the directory `security` of --secure. After a restore from a bucket, add --secure --secret-file FILE\n \
                  = help: to open it on purpose, set the new values explicitly, or start it once with --set {DOWNGRADE}=true",
                 listed(losses)
             )),

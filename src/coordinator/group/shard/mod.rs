@@ -18,6 +18,7 @@ pub mod group;
 mod membership;
 mod rebalances;
 mod resets;
+mod restores;
 mod sessions;
 mod share;
 mod stored;
@@ -381,6 +382,7 @@ impl Shard for GroupShard {
                 replies: vec![(id, GroupResponse::Done(()))],
             },
             GroupRequest::TopicsDeleted(topics) => self.topics_deleted(at, id, &topics),
+            GroupRequest::RestoreBegan(topic) => self.restore_began(at, id, &topic),
             GroupRequest::Reconfigure(config) => self.reconfigure(at, id, config),
         }
     }
@@ -409,6 +411,7 @@ impl Shard for GroupShard {
                 let why = "it did not revoke its partitions in time";
                 self.fence(at, &group, &member, why)
             }
+            Some(Timer::Restore { group, member }) => self.remove_for_restore(at, &group, member),
             Some(Timer::Join(group)) => self.timed(at, &group, ClassicGroup::on_join_timeout),
             Some(Timer::Sync(group)) => self.timed(at, &group, ClassicGroup::on_sync_timeout),
         }
