@@ -1,4 +1,4 @@
-//! The uploads of the partitions that this node leads. It [looks](survey) at them every second, and runs a
+//! The uploads of the partitions that this node leads. It [looks](survey) at them about every second, and runs a
 //! [job] for those that have work, the oldest records first.
 //!
 //! Invariants: a partition has one job at a time, and the parts of all jobs fit into [`PART_MEMORY`], unless a
@@ -136,7 +136,7 @@ impl Tier {
             self.uploader.surveyed.send_replace(began);
             self.end_cuts_of(&survey.awake);
             let mut queue = self.queue(&mut survey.awake, &busy);
-            let next_round = began + pause.min(self.interval() / 4);
+            let next_round = began + pause.max(survey.rest()).min(self.interval() / 4);
             pause = ROUND.min(pause * 2);
             loop {
                 while let Some((_, folder)) =

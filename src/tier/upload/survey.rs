@@ -15,6 +15,10 @@ use klamm_replica::partition::{Partition, UploadStamp, UploadState};
 
 /// Records cannot be decoded without their schemas, and those change rarely.
 const SCHEMAS_INTERVAL: Duration = Duration::from_secs(5);
+/// Rounds are the largest cost of an idle node with many partitions.
+const REST_PER_PARTITION: Duration = Duration::from_millis(1);
+/// A new schema must still get its upload in time.
+const LONGEST_REST: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
 pub(super) struct Survey {
@@ -24,6 +28,17 @@ pub(super) struct Survey {
     previous: Option<Moment>,
     /// The partitions that have changed lately, or wait for something.
     pub awake: HashSet<Folder>,
+}
+
+impl Survey {
+    /// The least time until the next round, unless something asks for one.
+    pub fn rest(&self) -> Duration {
+        if self.awake.is_empty() {
+            (REST_PER_PARTITION * self.hosted.len() as u32).min(LONGEST_REST)
+        } else {
+            Duration::ZERO
+        }
+    }
 }
 
 /// It has a state if this node leads it.
