@@ -28,7 +28,7 @@ pub enum Marker {
 /// The transactions seen so far; see the module.
 #[derive(Debug, Default)]
 pub struct CleanedTransactions {
-    /// Producers with committed records since their last marker.
+    /// Producers with batches since their last marker that no index lists as aborted.
     committed: HashSet<ProducerId, foldhash::fast::RandomState>,
     aborted: HashMap<ProducerId, Aborted, foldhash::fast::RandomState>,
     /// Aborted transactions that start later; the first one is on top.
@@ -83,13 +83,15 @@ impl CleanedTransactions {
         self.begin_up_to(header.last_offset());
         match kind {
             None => Marker::Discard,
-            Some(ControlRecordType::Abort) => match self.aborted.remove(&header.producer_id) {
-                Some(Aborted {
-                    txn,
-                    has_records: true,
-                }) => Marker::KeepAborted(txn),
-                _ => Marker::Discard,
-            },
+            Some(ControlRecordType::Abort) => {
+                // An index need not have the abort of empty batches. For Kafka, they still open a transaction.
+                let has_batches = self.committed.remove(&header.producer_id);
+                match self.aborted.remove(&header.producer_id) {
+                    Some(aborted) if aborted.has_records => Marker::KeepAborted(aborted.txn),
+                    _ if has_batches => Marker::Keep,
+                    _ => Marker::Discard,
+                }
+            }
             Some(ControlRecordType::Commit) if self.committed.remove(&header.producer_id) => {
                 Marker::Keep
             }

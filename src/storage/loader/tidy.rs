@@ -87,7 +87,9 @@ impl Loader<'_> {
             // Removed files must be durably gone before their names are reused.
             disk.sync_dir(&dir).map_err(FileError::io("sync", &dir))?;
         }
-        for (file, entry) in swapped() {
+        // If a log were still `.swap` at the next start, its renamed indexes would count as the old ones.
+        let indexes = swapped().filter(|(file, _)| !is_log(file));
+        for (file, entry) in swapped().filter(|(file, _)| is_log(file)).chain(indexes) {
             let (from, to) = (
                 dir.join(&entry.name),
                 dir.join(
@@ -101,6 +103,9 @@ impl Loader<'_> {
             tracing::info!(path = %to.display(), "completing an interrupted segment replacement");
             disk.rename(&from, &to)
                 .map_err(FileError::io("rename", &from))?;
+            if is_log(file) {
+                disk.sync_dir(&dir).map_err(FileError::io("sync", &dir))?;
+            }
         }
         disk.sync_dir(&dir).map_err(FileError::io("sync", &dir))?;
         list()

@@ -236,6 +236,13 @@ impl Log {
             }
         }
         self.sync_renamed()?;
+        if !new.transactions().is_empty() {
+            // Beside a log that is still `.swap`, the loader takes an index for the old one, and removes it. It
+            // notices the lack of the other indexes, but a transaction index is optional.
+            new.rename_log_to(FileState::Live)
+                .map_err(|error| self.must_not_fail(error))?;
+            self.sync_renamed()?;
+        }
         new.rename_to(FileState::Live)
             .map_err(|error| self.must_not_fail(error))?;
         self.change_segments(|segments| drop(segments.splice(at..at + old.len(), [new.clone()])));

@@ -166,7 +166,8 @@ impl ProducerAppendInfo {
             .push(header.producer_epoch, BatchMetadata::of(header));
         if header.is_transactional() {
             self.transactional = true;
-            if self.updated.txn_first_offset.is_none() {
+            // Compaction empties only batches of finished transactions, whose markers may be gone.
+            if self.updated.txn_first_offset.is_none() && header.record_count > 0 {
                 self.updated.txn_first_offset = Some(offset);
                 self.started.push(TxnMetadata {
                     producer_id,

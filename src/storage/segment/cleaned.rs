@@ -51,6 +51,16 @@ impl Segment {
         self.rename_files(&FileKind::OF_SEGMENT, state).map(drop)
     }
 
+    /// The first part of [`Self::rename_to`], which must follow.
+    pub(crate) fn rename_log_to(&self, state: FileState) -> Result<(), FileError> {
+        let from = self.path();
+        let renamed = self
+            .home
+            .disk()
+            .rename(&from, &self.path_in(FileKind::Log, state));
+        renamed.map_err(FileError::io("rename", &from))
+    }
+
     /// Removes the files of an unneeded cleaned segment.
     pub(crate) fn discard_cleaned(&self) -> Result<(), FileError> {
         self.close_files();

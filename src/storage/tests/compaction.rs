@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use super::*;
 use crate::cleaner::{LogCleaner, LogOwner, OffsetMap};
 use klamm_base::config::def::cleaner::CleanerConfig;
+use klamm_base::disk::simulated::Crash;
 use klamm_base::time::Clock;
 use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 
@@ -458,6 +459,49 @@ fn aborted_records_are_removed_before_their_markers() {
     }
     assert_eq!(known(&copy), before);
     assert_eq!(copy.log_end_offset(), log.log(|log| log.log_end_offset()));
+}
+
+/// The aborted batch is the last one of its producer, so its header stays.
+fn compacted_with_an_abort() -> Compacted {
+    let mut log = Compacted::new(compacted_config());
+    let producer = Producer {
+        id: 1,
+        epoch: 0,
+        base_sequence: 0,
+    };
+    log.put_as(producer, true, &[("a", Some("aborted"))]);
+    log.end_transaction(1, TransactionResult::Abort);
+    log.put(&[("a", Some("kept"))]);
+    log.roll_and_clean();
+    log
+}
+
+#[test]
+fn replaced_segment_keeps_its_transaction_index_through_a_power_failure() {
+    for seed in 0..64 {
+        let mut log = compacted_with_an_abort();
+        drop(log.owner.0.lock().take());
+        log.bench.disk.crash(Crash::Power { seed });
+        let (opened, _) = log.bench.open_as_left(LastStop::Lost).unwrap();
+        let aborted = opened.segments()[0].transactions().all(&log.bench.disk);
+        assert_eq!(aborted.unwrap().len(), 1, "seed {seed}");
+    }
+}
+
+/// An index that was built from the log has no entry for an abort without records.
+#[test]
+fn empty_batch_keeps_its_abort_marker_without_an_index_entry() {
+    let mut log = compacted_with_an_abort();
+    let index = log.bench.path("00000000000000000000.txnindex");
+    log.bench.disk.remove_file(&index).unwrap();
+    let closed = log.owner.0.lock().take().unwrap();
+    *log.owner.0.lock() = Some(log.bench.reopen(closed));
+    for _ in 0..3 {
+        log.time.advance(std::time::Duration::from_millis(1000));
+        log.put(&[("a", Some("kept"))]);
+        log.roll_and_clean();
+    }
+    assert_eq!(log.left(), owned(&[(1, "abort"), (5, "a=kept")]));
 }
 
 #[test]

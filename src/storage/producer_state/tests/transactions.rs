@@ -296,3 +296,17 @@ fn transaction_is_late_after_a_long_silence_of_its_producer() {
     .unwrap();
     assert!(!manager.has_late_transaction(i64::MAX, TIMEOUT_MS));
 }
+
+#[test]
+fn batch_that_compaction_has_emptied_opens_no_transaction() {
+    let mut manager = ProducerStateManager::default();
+    let header = BatchHeader {
+        record_count: 0,
+        ..data(0, 7, 49).txn().header()
+    };
+    let mut updates = ProducerUpdates::new(AppendOrigin::Replication);
+    manager.stage(&mut updates, &header, None).unwrap();
+    manager.apply(&updates);
+    assert_eq!(manager.first_unstable_offset(), None);
+    assert_eq!(manager.entry(PID).unwrap().last_sequence(), 7);
+}
