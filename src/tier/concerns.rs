@@ -1,6 +1,7 @@
 //! The concerns of this node about the bucket, for the status.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -102,13 +103,20 @@ impl Tier {
     fn failing(&self) -> Option<Concern> {
         let now = self.broker.clock.mono();
         let lasts = |failing: &&Failing| now.since(failing.since) >= FAILING_FOR;
-        let upload = self.uploader.led.lock().values().find_map(|led| {
-            let failing = led.failing.as_ref().filter(lasts)?;
-            Some((
-                format!("upload {}", led.partition.name()),
-                failing.why.clone(),
-            ))
-        });
+        let is_idle = self.uploader.is_idle.load(Relaxed);
+        let upload = self
+            .uploader
+            .led
+            .lock()
+            .values()
+            .take_while(|_| !is_idle)
+            .find_map(|led| {
+                let failing = led.failing.as_ref().filter(lasts)?;
+                Some((
+                    format!("upload {}", led.partition.name()),
+                    failing.why.clone(),
+                ))
+            });
         let troubles = self.troubles.lock();
         let is_recent = |failing: &&Failing, now: Mono| now.since(failing.last) < RECENT;
         let others = [

@@ -19,7 +19,7 @@ use crate::format::snapshot::Snapshot;
 use crate::store::StoreError;
 use klamm_base::config::protection::Protection;
 use klamm_base::coordinator_topics::TRANSACTION_STATE;
-use klamm_base::ids::{BrokerId, TimestampMs};
+use klamm_base::ids::{BrokerId, Offset, TimestampMs};
 use klamm_base::metadata::MetadataImage;
 use klamm_protocol::backup::{
     BackupStepRequest, CoordinatorEnd, NamedPartition, Outcome, PartitionProblem, Step,
@@ -51,6 +51,8 @@ pub(super) struct Keeper {
     pub newest: Option<(SnapshotName, Arc<Snapshot>)>,
     /// The last cut whose records are all in `newest`, and its time.
     pub confirmed: Option<(i64, TimestampMs)>,
+    /// The cut and the offset of the metadata for which `newest` was found current. That takes a look at all partitions.
+    pub current_at: Option<(i64, Offset)>,
     /// Why the last attempt gave no complete restore point.
     pub obstacle: Option<String>,
     /// About the bytes that the present cut still waits for.

@@ -13,6 +13,7 @@ use super::{STEP_TIMEOUT, nodes_of, request};
 use crate::Tier;
 use crate::changes;
 use crate::format::names::{Folder, Object, SnapshotKind, SnapshotName};
+use crate::format::snapshot::Snapshot;
 use crate::troubles::BadObject;
 use crate::upload::{Led, Sweep};
 use klamm_base::ids::{NO_LEADER, TimestampMs};
@@ -52,13 +53,16 @@ pub struct Age {
     pub is_outdated: bool,
 }
 
-fn has_all_leaders(image: &MetadataImage, folders: impl IntoIterator<Item = Folder>) -> bool {
-    folders.into_iter().all(|folder| {
+/// Whether the restore point has this metadata, and all its partitions have leaders that would report new records.
+fn describes(snapshot: &Snapshot, image: &MetadataImage) -> bool {
+    let mut folders = snapshot.point.iter().flat_map(|it| it.partitions.keys());
+    let has_leader = |folder: &Folder| {
         let partition = image
             .topic_by_id(folder.topic_id)
             .and_then(|it| it.partition(folder.partition));
         partition.is_some_and(|it| it.leader != NO_LEADER)
-    })
+    };
+    !changes::matter_for_restore(&snapshot.image, image) && folders.all(has_leader)
 }
 
 impl Tier {
@@ -75,7 +79,7 @@ impl Tier {
                 catalog.oldest_point(token, self.expiry()),
             )
         })?;
-        let keeper = self.points.keeper.lock();
+        let keeper = &mut *self.points.keeper.lock();
         let newest = keeper
             .newest
             .as_ref()
@@ -86,16 +90,13 @@ impl Tier {
             newest.map(|(_, it)| it.complete_ms),
             confirmed.map(|(_, time)| time),
         ];
+        let compared = confirmed.map(|(id, _)| (id, image.offset()));
         let is_current = newest
             .filter(|_| confirmed.is_some())
             .is_some_and(|(_, snapshot)| {
-                let folders = snapshot
-                    .point
-                    .iter()
-                    .flat_map(|it| it.partitions.keys().copied());
-                !changes::matter_for_restore(&snapshot.image, &image)
-                    && has_all_leaders(&image, folders)
+                keeper.current_at == compared || describes(snapshot, &image)
             });
+        keeper.current_at = compared.filter(|_| is_current);
         let verdict = Verdict {
             point_ms,
             complete_ms: complete_ms

@@ -112,6 +112,7 @@ impl Led {
         self.age_ms(now) > 0
             || self.state.cut.is_some()
             || self.is_sweeping()
+            || self.failing.is_some()
             || (self.uses_bucket() && self.listed_at.is_none())
     }
 

@@ -26,6 +26,7 @@ mod transfer;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore, watch};
@@ -72,6 +73,8 @@ pub struct Uploader {
     refresh: Notify,
     /// When the last finished survey began.
     surveyed: watch::Sender<Instant>,
+    /// In the last round, no partition had work or a failed job.
+    pub is_idle: AtomicBool,
     commits: Commits,
     memory: Arc<Semaphore>,
     /// A large part is copied in a turn. That leaves most cores to the requests.
@@ -87,6 +90,7 @@ impl Default for Uploader {
             wake: Notify::new(),
             refresh: Notify::new(),
             surveyed: watch::Sender::new(Instant::now()),
+            is_idle: AtomicBool::new(false),
             commits: Commits::default(),
             memory: Arc::new(Semaphore::new(
                 (Share::Uploads.bytes() as usize).clamp(cutter::PART_BYTES, PART_MEMORY)
@@ -136,6 +140,9 @@ impl Tier {
             self.uploader.surveyed.send_replace(began);
             self.end_cuts_of(&survey.awake);
             let mut queue = self.queue(&mut survey.awake, &busy);
+            self.uploader
+                .is_idle
+                .store(survey.awake.is_empty(), Relaxed);
             let next_round = began + pause.max(survey.rest()).min(self.interval() / 4);
             pause = ROUND.min(pause * 2);
             loop {
