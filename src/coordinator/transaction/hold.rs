@@ -115,6 +115,7 @@ impl TransactionShard {
     fn unfinished_commits(&self) -> impl Iterator<Item = i64> {
         let prepared = self.decisions.keys().map(|id| &self.transactions[id]);
         let commits = prepared.filter(|it| it.state == TransactionState::PrepareCommit);
+        let commits = commits.filter(|_| !has_bug(Bug::CommitsNotHeld));
         commits.map(|it| it.last_update_timestamp)
     }
 }

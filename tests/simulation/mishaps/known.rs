@@ -384,6 +384,12 @@ fn plans_with_bucket() -> Vec<(Bug, Expected, Plan)> {
         &[Backup, Transactions, Bursts],
         &[&[Wait(10_000)]],
     );
+    // A restore point is due while a commit has only its local markers.
+    let held = [Hold(0, Markers), Wait(1200), Release, Serve];
+    let half_written = Plan {
+        workloads: vec![Backup, Transactions, LongTransactions],
+        ..with_remote_markers(&[&[AT_COORDINATOR], &held, &held, &held])
+    };
     vec![
         (
             Bug::DeletionBeforeCommit,
@@ -403,7 +409,7 @@ fn plans_with_bucket() -> Vec<(Bug, Expected, Plan)> {
             ABORTED_IS_READ,
             transactions,
         ),
-        (Bug::CommitsNotHeld, TORN, transfers.clone()),
+        (Bug::CommitsNotHeld, TORN, half_written),
         (Bug::LaterCommitsKept, TORN, transfers),
         (
             Bug::GarbageOfRestorePoints,
