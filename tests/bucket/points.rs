@@ -222,6 +222,40 @@ fn a_restore_point_undoes_retention_deletions_and_tombstones() {
 }
 
 #[test]
+fn a_key_that_was_deleted_after_the_restore_point_does_not_return_beside_later_records() {
+    let (mut site, directory) =
+        Site::with_directory(&[DEFAULT_INTERVAL, "log.cleaner.backoff.ms=50"]);
+    site.at.ok("topic create table -c cleanup.policy=compact -c delete.retention.ms=0 -c max.compaction.lag.ms=1");
+    let produce = "produce table --key-separator : --null-marker NULL";
+    site.at.ok_with("gone:old\n", produce);
+    backup_now(&site.at);
+    site.at.ok_with("gone:NULL\nkept:new\n", produce);
+    let producer: BaseProducer = ClientConfig::new()
+        .set("bootstrap.servers", site.node.address().to_string())
+        .set("transactional.id", "late")
+        .create()
+        .unwrap();
+    producer.init_transactions(PATIENCE).unwrap();
+    producer.begin_transaction().unwrap();
+    producer
+        .send(BaseRecord::to("table").key("other").payload("undone"))
+        .unwrap();
+    producer.commit_transaction(PATIENCE).unwrap();
+    // Many small uploads make the leader upload the compacted log again.
+    await_snapshot(&site.at, &directory, |report| {
+        site.at.ok_with("kept:new\n", produce);
+        let mut topics = report["topics"].as_array().unwrap().iter();
+        topics.any(|it| it["name"] == "table" && it["offsets_left_out"] != 0)
+    });
+    site.node.kill();
+
+    let (new, _) = restored(&site.at, &directory, "");
+    assert_eq!(committed(&new.at, "table"), ["old"]);
+    let (latest, _) = restored(&new.at, &directory, "--latest");
+    assert!(!committed(&latest.at, "table").contains(&"old".into()));
+}
+
+#[test]
 fn input_that_an_application_has_deleted_after_the_restore_point_comes_back() {
     let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
     site.at

@@ -37,6 +37,8 @@ pub struct Manifest {
     pub unmarked: BTreeMap<ProducerId, Unmarked>,
     /// No commit marker is at or above this offset.
     pub commits_to: Offset,
+    /// Compaction may have removed tombstones below this offset before they were uploaded.
+    pub purged_to: Offset,
     /// `None` in version 0, which has no pages either.
     pub origin: Option<Origin>,
 }
@@ -156,6 +158,7 @@ impl Manifest {
             entries: Vec::new(),
             unmarked: BTreeMap::new(),
             commits_to: 0,
+            purged_to: 0,
             origin: None,
         }
     }
@@ -280,6 +283,7 @@ impl Manifest {
             });
             if let Some(origin) = &self.origin {
                 w.i64(self.commits_to);
+                w.i64(self.purged_to);
                 w.str(&origin.cluster_id);
                 w.i64(origin.written_ms);
             }
@@ -315,11 +319,13 @@ impl Manifest {
             })?,
             unmarked: r.list(3, read_unmarked)?,
             commits_to: 0,
+            purged_to: 0,
             origin: None,
         };
         manifest.commits_to = manifest.end;
         if version >= 1 {
             manifest.commits_to = r.i64()?;
+            manifest.purged_to = r.i64()?;
             manifest.origin = Some(Origin {
                 cluster_id: r.text()?,
                 written_ms: r.i64()?,

@@ -185,7 +185,7 @@ fn the_encoding_of_restore_points_stays() {
         [hex(&saved.encode()), hex(&manifest.encode())],
         [
             "02120106120102040000000000000abc08124607010c04",
-            "4b4c4d46010014010000000102040000000000000abc0014010a00140000001401630afa782214"
+            "4b4c4d46010014010000000102040000000000000abc0014010a0014000000140001630a5480ae8a"
         ]
     );
     assert_eq!(Saved::decode(&saved.encode()), Ok(saved));

@@ -1,6 +1,8 @@
 //! What a restore takes of one partition: its restore point, and the later uploads that tear no transaction. Pure.
 //!
-//! Invariant: no transaction that was committed after the restore point is committed in the result.
+//! Invariants:
+//! - no transaction that was committed after the restore point is committed in the result
+//! - no tombstone is missing between the records of the restore point and the later ones
 
 use crate::format::manifest::Manifest;
 use crate::format::point::Saved;
@@ -41,8 +43,11 @@ pub fn choose(kind: TopicKind, saved: &Saved, newest: Option<&Manifest>) -> Choi
         && !has_bug(Bug::LaterCommitsKept);
     let keeps_deleted = kind == TopicKind::WithoutRetention && saved.start < saved.end;
     let lacks_records = keeps_deleted && newest.start > saved.start;
+    let revives_keys = newest.purged_to > saved.end && saved.start < saved.end;
     if !tears && !lacks_records {
         Choice::Newest
+    } else if newest.start <= saved.end && revives_keys {
+        Choice::Point
     } else if newest.start <= saved.end {
         Choice::Both
     } else if keeps_deleted {
@@ -100,6 +105,25 @@ mod tests {
             choose(TopicKind::Other, &Saved::default(), Some(&newest)),
             Choice::Both
         );
+    }
+
+    #[test]
+    fn uploads_without_their_tombstones_are_not_added_to_the_restore_point() {
+        let saved = Saved {
+            end: 20,
+            ..Saved::default()
+        };
+        let chosen = |commits_to, purged_to| {
+            let newest = Manifest {
+                commits_to,
+                purged_to,
+                ..manifest(&[0, 30])
+            };
+            choose(TopicKind::WithoutRetention, &saved, Some(&newest))
+        };
+        assert_eq!(chosen(30, 20), Choice::Both);
+        assert_eq!(chosen(30, 21), Choice::Point);
+        assert_eq!(chosen(20, 21), Choice::Newest);
     }
 
     #[test]

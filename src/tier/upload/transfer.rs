@@ -68,7 +68,10 @@ impl Job {
         let before_ms = self.time_before_change(draft);
         self.flush(state).await?;
         let earlier = draft.manifest.clone().filter(|_| !draft.due.replaces);
-        let mut manifest = earlier.unwrap_or_else(|| Manifest::empty_at(state.local_start));
+        let mut manifest = earlier.unwrap_or_else(|| Manifest {
+            purged_to: state.purged_to,
+            ..Manifest::empty_at(state.local_start)
+        });
         if manifest.end < state.local_start {
             // The review has closed a gap after records that are not deleted.
             manifest.remove_before(state.local_start);

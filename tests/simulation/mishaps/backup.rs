@@ -57,8 +57,7 @@ async fn dry_run(cluster: &Cluster) -> Result<restore::Plan, String> {
 }
 
 /// The disk of node 1 after `klamm cluster recover --from-bucket`. The command itself would use the real disk.
-/// Also returns its [`complete_time`].
-async fn restored_disk(cluster: &Cluster) -> Result<(SimulatedDisk, Time), String> {
+async fn restored_disk(cluster: &Cluster) -> Result<(SimulatedDisk, Restore), String> {
     let (plan, disk) = (dry_run(cluster).await?, SimulatedDisk::default());
     disk.set_now(Clock::system().wall_ms());
     let target = Target {
@@ -68,9 +67,20 @@ async fn restored_disk(cluster: &Cluster) -> Result<(SimulatedDisk, Time), Strin
         now: Clock::system().wall_ms(),
     };
     let (objects, complete) = (objects_of(&cluster.bucket), complete_time(cluster, &plan));
+    let compacted = plan
+        .partitions
+        .iter()
+        .find(|it| *it.name.topic == *Topic::Compacted.name());
+    let restore = Restore {
+        time: cluster.operator.recorder.now(),
+        complete,
+        left_out: compacted
+            .filter(|it| it.uploaded_end > it.end)
+            .map(|it| it.end),
+    };
     let written = restore::write(objects, Arc::new(plan), target, Arc::new(drop)).await;
     written
-        .map(|_| (disk, complete))
+        .map(|_| (disk, restore))
         .map_err(|error| error.to_string())
 }
 
@@ -85,7 +95,7 @@ pub async fn rehearse(original: &Cluster) -> Result<(), String> {
     let (begun, patience) = (original.operator.recorder.now(), original.patience.clone());
     // The original may delete what a slow restore still needs.
     let restoring = async || restored_disk(original).await;
-    let (disk, complete) = patience.until("the backup is restored", restoring).await?;
+    let (disk, restore) = patience.until("the backup is restored", restoring).await?;
     let plan = Plan {
         nodes: 1,
         replicas: 1,
@@ -129,7 +139,7 @@ pub async fn rehearse(original: &Cluster) -> Result<(), String> {
     copy.machines[0].kill();
     let rehearsal = Rehearsal {
         begun,
-        complete,
+        restore,
         readings,
     };
     original
@@ -149,9 +159,8 @@ pub async fn replace_cluster(cluster: &mut Cluster) -> Result<(), String> {
         *machine = machine.replacement();
     }
     cluster.record(Event::Restored);
-    let (disk, complete) = restored_disk(cluster).await?;
-    let time = cluster.operator.recorder.now();
-    (cluster.operator.recorder.history().restores).push(Restore { time, complete });
+    let (disk, restore) = restored_disk(cluster).await?;
+    cluster.operator.recorder.history().restores.push(restore);
     cluster.machines[0].disk = disk;
     (cluster.machines[0].joins, cluster.plan.first_was_alone) = (false, true);
     cluster.start_all().await?;

@@ -128,8 +128,7 @@ pub struct Upload {
 #[derive(Clone, Debug)]
 pub struct Rehearsal {
     pub begun: Time,
-    /// As in [`Restore`].
-    pub complete: Time,
+    pub restore: Restore,
     pub readings: Vec<Reading>,
 }
 
@@ -138,6 +137,8 @@ pub struct Restore {
     pub time: Time,
     /// The restore says that it has all that was acknowledged before this time.
     pub complete: Time,
+    /// It says that it leaves out the uploads of the compacted topic from this offset on.
+    pub left_out: Option<Offset>,
 }
 
 /// What a restore would have returned at some time of the run.

@@ -44,7 +44,7 @@ impl Judge<'_> {
     /// metadata. A compacted topic is not read from the bucket, so only a restore helps it.
     pub(super) fn events_for(&self, id: RecordId) -> Vec<(Time, Event)> {
         let (write, mut events) = (&self.history.writes[id], self.history.events.clone());
-        let Some(&uploaded) = self.uploaded.get(&id) else {
+        let Some(&uploaded) = self.uploaded.get(&id).filter(|_| !self.is_left_out(id)) else {
             return events;
         };
         events.retain(|(time, event)| *time < uploaded || *event != Event::Restored);
@@ -57,6 +57,19 @@ impl Judge<'_> {
             events.retain(|(time, _)| *time < uploaded);
         }
         events
+    }
+
+    /// A compacted topic with transactions may stay at the restore point, if the restore says so.
+    fn is_left_out(&self, id: RecordId) -> bool {
+        let (history, write) = (self.history, &self.history.writes[id]);
+        let may_stay = write.partition.0 == Topic::Compacted && !history.transactions.is_empty();
+        let Some((offset, confirmed)) = self.confirmed(id).filter(|_| may_stay) else {
+            return false;
+        };
+        history.restores.iter().any(|restore| {
+            let is_later = confirmed >= restore.complete && write.span.from < restore.time;
+            is_later && restore.left_out.is_some_and(|from| offset >= from)
+        })
     }
 
     /// A restore aborts what was committed after its restore point.
@@ -163,7 +176,7 @@ impl Judge<'_> {
             history.events.push((Time::MAX, Event::Restored));
             history.restores.push(Restore {
                 time: Time::MAX,
-                complete: rehearsal.complete,
+                ..rehearsal.restore
             });
             let mut judge = Judge::new(self.plan, &history);
             judge.commits = self.commits.clone();
