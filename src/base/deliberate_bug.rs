@@ -93,6 +93,8 @@ pub enum Bug {
     SharedProducerIds,
     /// A link commits the offsets of groups before their records have arrived.
     OffsetsBeforeRecords,
+    /// A mirror deletes records before the offsets of their groups have arrived.
+    DeletionsBeforeOffsets,
     /// A link replaces an offset that a client has committed.
     ClientCommitReplaced,
     /// Records of a tiered topic leave the disks before their upload is committed.

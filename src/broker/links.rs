@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_controller::ControllerHandle;
@@ -31,12 +32,18 @@ pub struct Links {
     pub claimant: Box<Claimant>,
     /// Opens the queue of one client connection. Its requests reach the sources in their order.
     pub open_forwarding: Box<dyn Fn() -> mpsc::Sender<Forward> + Send + Sync>,
+    /// The bytes of requests that may still wait for a promotion or a paused link.
+    pub held_bytes: Semaphore,
+    pub stop: CancellationToken,
 }
 
 /// The batches of one produce request that go to the sources of their links.
 pub struct Forward {
     pub batches: Vec<ForwardedBatch>,
+    /// Nothing is sent after it. It leaves time for the acknowledgement.
     pub deadline: Instant,
+    /// Whether the producer waits for a response, and sends again without one.
+    pub is_awaited: bool,
     /// One result for each batch.
     pub reply: oneshot::Sender<Vec<Result<StoredAtSource, Refusal>>>,
 }

@@ -129,7 +129,11 @@ impl Client {
             options: self.options.clone(),
             bootstrap: self.bootstrap.clone(),
             inside: self.inside.clone(),
-            state: Mutex::default(),
+            // The bootstrap servers may be down by now.
+            state: Mutex::new(State {
+                brokers: self.state.lock().brokers.clone(),
+                ..State::default()
+            }),
         }
     }
 

@@ -8,15 +8,15 @@ use futures_util::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::copy::CopyReport;
-use crate::selection::Selection;
-use crate::{Links, Running};
+use crate::copy::{CopyReport, Question};
+use crate::{Links, Running, source};
 use klamm_base::ids::{BrokerId, TopicId};
 use klamm_base::metadata::links::{Link, Login, MirrorTopic};
 use klamm_base::metadata::{MetadataImage, TopicImage};
 use klamm_base::tasks::blocking;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_broker::Broker;
+use klamm_client::link::selection::Selection;
 use klamm_controller::find_link;
 use klamm_protocol::links::{
     DescribeLinksRequest, DescribeLinksResponse, DescribedLink, DescribedMirror, Note,
@@ -46,7 +46,7 @@ impl Links {
     ) -> Result<DescribeLinksResponse, ApiError> {
         let mut response = DescribeLinksResponse::default();
         if request.is_local {
-            response.links = self.describe_here(request.link.as_deref()).await;
+            response.links = self.describe_here(request).await;
             return Ok(response);
         }
         if let Some(name) = &request.link {
@@ -83,8 +83,13 @@ impl Links {
             .brokers()
             .values()
             .filter(|it| !it.fenced || it.id == image.controller_id());
+        let request = &DescribeLinksRequest {
+            link: only.map(str::to_owned),
+            is_local: true,
+            ..DescribeLinksRequest::default()
+        };
         let answers =
-            nodes.map(|node| async move { (node.id, self.ask_node(node.id, only).await) });
+            nodes.map(|node| async move { (node.id, self.ask_node(node.id, request).await) });
         for (id, answer) in join_all(answers).await {
             for link in &mut links {
                 match answer
@@ -106,41 +111,70 @@ impl Links {
         links
     }
 
-    async fn ask_node(&self, id: BrokerId, only: Option<&str>) -> Option<Vec<DescribedLink>> {
+    /// The state of one link on all nodes.
+    pub(crate) async fn described(&self, name: &str) -> DescribedLink {
+        self.describe_all(Some(name))
+            .await
+            .pop()
+            .unwrap_or_default()
+    }
+
+    /// See [`DescribedLink::commits_age_ms`].
+    pub(crate) async fn age_of_commits(&self, link: &str) -> Option<Duration> {
+        let request = DescribeLinksRequest {
+            link: Some(link.to_owned()),
+            is_local: true,
+            is_brief: true,
+            ..DescribeLinksRequest::default()
+        };
+        let controller = self.broker.metadata.image().controller_id();
+        let age_ms = self
+            .ask_node(controller, &request)
+            .await?
+            .pop()?
+            .commits_age_ms?;
+        Some(Duration::from_millis(age_ms.try_into().ok()?))
+    }
+
+    async fn ask_node(
+        &self,
+        id: BrokerId,
+        request: &DescribeLinksRequest,
+    ) -> Option<Vec<DescribedLink>> {
         let asking = async {
             if id == self.broker.id {
-                return Some(self.describe_here(only).await);
+                return Some(self.describe_here(request).await);
             }
-            let request = DescribeLinksRequest {
-                link: only.map(str::to_owned),
-                is_local: true,
-                ..DescribeLinksRequest::default()
-            };
             let connection = self.own.broker(id).await.ok()?;
-            let response = connection.send_version(&request, VERSION).await.ok()?;
+            let response = connection.send_version(request, VERSION).await.ok()?;
             (response.error_code == 0).then_some(response.links)
         };
         timeout(NODE_TIMEOUT, asking).await.ok().flatten()
     }
 
     /// Only the topics of which this node leads partitions.
-    pub(crate) async fn describe_here(&self, only: Option<&str>) -> Vec<DescribedLink> {
+    pub(crate) async fn describe_here(&self, request: &DescribeLinksRequest) -> Vec<DescribedLink> {
+        let only = request.link.as_deref();
         let running: Vec<Arc<Running>> = self.running.lock().values().cloned().collect();
         let mut described = Vec::new();
         for running in running
             .iter()
             .filter(|it| only.is_none_or(|name| *it.name == *name))
         {
-            described.push(self.describe_running(running, running.report().await).await);
+            let mut link = self.describe_running(running);
+            if !request.is_brief {
+                let report = running.ask(Question::Report).await.unwrap_or_default();
+                self.add_topics(&mut link, running, report).await;
+            }
+            described.push(link);
         }
         described
     }
 
-    async fn describe_running(&self, running: &Running, report: CopyReport) -> DescribedLink {
+    fn describe_running(&self, running: &Running) -> DescribedLink {
         let mut link = DescribedLink {
             name: running.name.to_string(),
-            copied_bytes: report.copied_bytes,
-            seconds_left: report.seconds_left,
+            notes: source::login_warnings(&running.link, &self.broker),
             ..DescribedLink::default()
         };
         if let Err(why) = &running.source {
@@ -153,21 +187,29 @@ impl Links {
         if let Some(synchronized) = &*running.synchronized.lock() {
             synchronized.add_to(&mut link, self.broker.clock.mono());
         }
+        link.notes
+            .extend(running.forwarded.lock().note(self.broker.id));
+        link
+    }
+
+    async fn add_topics(&self, link: &mut DescribedLink, running: &Running, report: CopyReport) {
+        link.copied_bytes = report.copied_bytes;
+        link.seconds_left = report.seconds_left;
         let (broker, name) = (self.broker.clone(), running.name.clone());
         link.topics = blocking(move || led_topics(&broker, &name, report.partitions)).await;
-        link
     }
 }
 
 impl Running {
-    /// Empty while the link is paused.
-    pub(crate) async fn report(&self) -> CopyReport {
-        let (reply, report) = oneshot::channel();
-        let Some(reports) = self.reports.lock().clone() else {
-            return CopyReport::default();
-        };
-        let _ = reports.send(reply).await;
-        report.await.unwrap_or_default()
+    /// Asks the task that copies. `None` while the link is paused.
+    pub(crate) async fn ask<T>(
+        &self,
+        question: impl FnOnce(oneshot::Sender<T>) -> Question,
+    ) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        let questions = self.questions.lock().clone()?;
+        questions.send(question(reply)).await.ok()?;
+        answer.await.ok()
     }
 }
 
@@ -213,6 +255,8 @@ fn merge(image: &MetadataImage, link: &mut DescribedLink, node: BrokerId, part: 
     if node == image.controller_id() {
         (link.offsets_age_ms, link.groups, link.late_records) =
             (part.offsets_age_ms, part.groups, part.late_records);
+        link.commits_age_ms = part.commits_age_ms;
+        link.moved_groups = part.moved_groups;
     }
     if node == image.controller_id() || part.offsets_age_ms.is_none() {
         link.notes.extend_from_slice(&part.notes);
@@ -251,6 +295,7 @@ fn led_topics(
             let mut progress = copied.remove(&(topic.id, number)).unwrap_or_default();
             (progress.partition, progress.end, progress.stable_end) =
                 (number, offsets.high_watermark, offsets.stable_end);
+            progress.start = offsets.log_start;
             partition.with_log(|log| {
                 let open = log
                     .producers()

@@ -1,5 +1,8 @@
 //! Sends the batches of one client connection to the sources of their links, one request at a time, so that
 //! they keep their order.
+//!
+//! The source recognizes the retries of idempotent producers. Other batches wait until their mirror is up to date: they
+//! would not be copied back in time, and each retry would be stored again.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -12,16 +15,20 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tracing::warn;
 
+use crate::copy::{Question, Writer};
 use crate::source::{self, SourceError};
 use crate::{Links, Running};
 use klamm_base::ErrorCode;
-use klamm_base::ids::{BrokerId, TopicId};
+use klamm_base::ids::{BrokerId, Offset, TopicId};
+use klamm_base::metadata::links::MirrorState;
 use klamm_broker::links::{Forward, ForwardedBatch, StoredAtSource};
 use klamm_client::Client;
 use klamm_client::cluster::{Topics, topic_name};
 use klamm_client::metadata::Topic;
 use klamm_network::connection::{ClientError, kafka_name};
+use klamm_protocol::links::{Note, note};
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::validate::Refusal;
 
@@ -33,8 +40,32 @@ const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 const SOURCE_SILENCE: Duration = SOURCE_TIMEOUT.saturating_add(Duration::from_secs(3));
 /// A producer has sent its later batches before it learns of a failure, but not this much later.
 const OVERTAKING: Duration = Duration::from_secs(1);
+/// How long the status shows a failure. Those that follow within this time are not logged.
+const RECENT: Duration = Duration::from_secs(30);
 
 type Outcome = Result<StoredAtSource, Refusal>;
+
+/// What all connections of this node have forwarded for a link.
+#[derive(Default)]
+pub(crate) struct ForwardReport {
+    /// Of the last batch at the source, by partition.
+    pub ends: HashMap<(TopicId, i32), Offset>,
+    failure: Option<(String, Instant)>,
+}
+
+impl ForwardReport {
+    pub fn note(&self, node: BrokerId) -> Option<Note> {
+        let (why, _) = self
+            .failure
+            .as_ref()
+            .filter(|(_, at)| at.elapsed() < RECENT)?;
+        let text = format!(
+            "Node {node} could not forward a write in the last {} s: {why}.",
+            RECENT.as_secs()
+        );
+        Some(Note::new(note::FORWARDING_FAILS, text))
+    }
+}
 
 /// The connections of one client to the source of a link.
 struct Forwarder {
@@ -45,6 +76,8 @@ struct Forwarder {
     /// The last batch that may not have reached its partition. A source that does not know the producer yet
     /// would accept the next one, and never this one (KAFKA-14312).
     failed: HashMap<(TopicId, i32), (BatchHeader, Instant)>,
+    /// The ends of stored batches. The link may not know them yet.
+    stored: HashMap<(TopicId, i32), Offset>,
 }
 
 pub(crate) async fn run(links: Arc<Links>, mut queued: mpsc::Receiver<Forward>) {
@@ -52,6 +85,7 @@ pub(crate) async fn run(links: Arc<Links>, mut queued: mpsc::Receiver<Forward>) 
     while let Some(Forward {
         batches,
         deadline,
+        is_awaited,
         reply,
     }) = queued.recv().await
     {
@@ -70,9 +104,15 @@ pub(crate) async fn run(links: Arc<Links>, mut queued: mpsc::Receiver<Forward>) 
                 running,
                 topics: HashMap::new(),
                 failed: HashMap::new(),
+                stored: HashMap::new(),
             });
-            if !reply.is_closed() && Instant::now() < deadline {
-                forwarder.send(&links, &batches, &mut outcomes).await;
+            let mut ready = batches.clone();
+            let is_wanted = !reply.is_closed() && Instant::now() < deadline;
+            if is_wanted && is_awaited {
+                forwarder.await_mirrors(&links, &mut ready, deadline).await;
+            }
+            if is_wanted && !reply.is_closed() {
+                forwarder.send(&links, &ready, &mut outcomes).await;
             }
             for (at, batch) in batches {
                 forwarder.note(batch, &outcomes[at]);
@@ -83,14 +123,71 @@ pub(crate) async fn run(links: Arc<Links>, mut queued: mpsc::Receiver<Forward>) 
 }
 
 impl Forwarder {
+    /// Removes the batches without idempotence whose mirrors are not up to date by the deadline.
+    async fn await_mirrors(
+        &mut self,
+        links: &Links,
+        batches: &mut Vec<(usize, &ForwardedBatch)>,
+        deadline: Instant,
+    ) {
+        let ids = batches
+            .iter()
+            .filter(|(_, it)| !it.header.has_producer_id())
+            .map(|(_, it)| id_of(it));
+        let ends: HashMap<_, _> = ids
+            .map(|id| (id, self.stored.remove(&id).unwrap_or(0)))
+            .collect();
+        if ends.is_empty() {
+            return;
+        }
+        let deadline =
+            links.broker.clock.mono() + deadline.saturating_duration_since(Instant::now());
+        let behind = self
+            .running
+            .ask(|reply| {
+                Question::Write(Writer {
+                    ends,
+                    deadline,
+                    reply,
+                })
+            })
+            .await;
+        if behind.as_ref().is_some_and(|it| !it.is_empty()) {
+            self.fail("its mirror was not up to date, and its producer is not idempotent");
+        }
+        // A promotion may have begun meanwhile.
+        let image = links.broker.metadata.image();
+        batches.retain(|(_, batch)| {
+            let id = id_of(batch);
+            let is_mirror = image
+                .links()
+                .mirror(id.0)
+                .is_some_and(|it| it.state == MirrorState::Mirroring);
+            is_mirror && behind.as_ref().is_some_and(|it| !it.contains_key(&id))
+        });
+    }
+
+    fn fail(&self, why: impl ToString) {
+        let why = why.to_string();
+        let before = self
+            .running
+            .forwarded
+            .lock()
+            .failure
+            .replace((why.clone(), Instant::now()));
+        if before.is_none_or(|(_, at)| at.elapsed() >= RECENT) {
+            warn!(link = %self.running.name, why, "cannot forward a write to the source of a link");
+        }
+    }
+
     async fn send(
         &mut self,
         links: &Links,
         batches: &[(usize, &ForwardedBatch)],
         outcomes: &mut [Outcome],
     ) {
-        if self.look_up(links, batches).await.is_err() {
-            return;
+        if let Err(error) = self.look_up(links, batches).await {
+            return self.fail(error);
         }
         let mut by_leader: BTreeMap<BrokerId, Vec<(usize, &ForwardedBatch)>> = BTreeMap::new();
         for (at, batch) in batches.iter().filter(|(_, batch)| self.may_send(batch)) {
@@ -107,6 +204,9 @@ impl Forwarder {
             .iter()
             .map(|(leader, batches)| produce(&self.source, *leader, batches));
         for (batches, response) in by_leader.values().zip(join_all(sent).await) {
+            if let Err(error) = &response {
+                self.fail(error);
+            }
             let topics = response.iter().flat_map(|it| &it.responses);
             let rows = topics.flat_map(|topic| {
                 topic
@@ -118,6 +218,9 @@ impl Forwarder {
             for (at, batch) in batches {
                 let name = batch.partition.name();
                 let row = rows.get(&(&*name.topic, name.partition));
+                if let Some(code) = row.and_then(|it| it.error_code.err()) {
+                    self.fail(format!("the source answers {}", kafka_name(code)));
+                }
                 outcomes[*at] = row.map_or(Err(Refusal::of(ErrorCode::RequestTimedOut)), |it| {
                     outcome(&batch.link, it)
                 });
@@ -167,6 +270,13 @@ impl Forwarder {
 
     fn note(&mut self, batch: &ForwardedBatch, outcome: &Outcome) {
         let id = id_of(batch);
+        if let Ok(stored) = outcome {
+            let end = stored
+                .first_offset
+                .saturating_add(batch.header.record_count.into());
+            self.stored.insert(id, end);
+            self.running.forwarded.lock().ends.insert(id, end);
+        }
         if !outcome
             .as_ref()
             .is_err_and(|refusal| refusal.code.is_retriable())

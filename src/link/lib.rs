@@ -8,7 +8,6 @@ mod copy;
 mod describe;
 mod forward;
 mod requests;
-mod selection;
 mod source;
 mod sync;
 mod watch;
@@ -19,20 +18,22 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use self::copy::CopyReport;
+use self::copy::Question;
+use self::forward::ForwardReport;
 use self::sync::SyncReport;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
-use klamm_base::metadata::links::Link;
+use klamm_base::metadata::links::{Link, MirrorState};
 use klamm_base::tasks::{spawn_isolated, spawn_vital};
 use klamm_broker::server::shared::Shared;
 use klamm_broker::{Broker, links};
 use klamm_client::Client;
 use klamm_client::cluster::Inside;
+use klamm_client::link::selection::Selection;
 use klamm_network::connection::ClientOptions;
 use klamm_protocol::links::{AlterLinksResponse, DescribeLinksResponse};
 
@@ -54,11 +55,12 @@ struct Running {
     name: Arc<str>,
     link: Arc<Link>,
     /// `None` if this node cannot compile the patterns.
-    topics: Option<selection::Selection>,
+    topics: Option<Selection>,
     /// An error if this node cannot use the login.
     source: Result<Client, String>,
     /// Asks the current run of the task that copies.
-    reports: Mutex<Option<mpsc::Sender<oneshot::Sender<CopyReport>>>>,
+    questions: Mutex<Option<mpsc::Sender<Question>>>,
+    forwarded: Mutex<ForwardReport>,
     stopped: Mutex<HashSet<(TopicId, i32)>>,
     /// `None` unless this node is the controller.
     synchronized: Mutex<Option<SyncReport>>,
@@ -96,7 +98,11 @@ impl Links {
         let stopping = ErrorCode::NotController.code();
         let [alter, describe, claimant, forward] = [(); 4].map(|()| Arc::downgrade(self));
         let (tasks, stop) = (shared.connections.clone(), shared.stop.clone());
+        // Other topics and the commands need the rest.
+        let held_bytes = (self.broker.config().network.request_memory() / 2).min(u32::MAX.into());
         links::Links {
+            held_bytes: Semaphore::new(held_bytes as usize),
+            stop: shared.stop.clone(),
             alter: Box::new(move |controller, request| {
                 let links = alter.upgrade();
                 Box::pin(async move {
@@ -171,9 +177,10 @@ impl Links {
         let running = Arc::new(Running {
             name: name.clone(),
             link: link.clone(),
-            topics: selection::Selection::of_topics(&link.topics).ok(),
-            source: source::client(name, link, self.broker.peers.resolver()),
-            reports: Mutex::default(),
+            topics: Selection::of_topics(&link.topics).ok(),
+            source: source::client(name, link, &self.broker),
+            questions: Mutex::default(),
+            forwarded: Mutex::default(),
             stopped: Mutex::default(),
             synchronized: Mutex::default(),
         });
@@ -210,8 +217,7 @@ impl Links {
         let (name, _) = image.links().all().iter().find(|(name, link)| {
             let selects =
                 |running: Arc<Running>| running.topics.as_ref().is_some_and(|it| it.test()(topic));
-            let has_ended =
-                link.is_closing && image.topics_of_link(name).all(|(_, it)| it.is_promoted());
+            let has_ended = link.is_closing && !is_promoting(&image, name);
             !has_ended && self.running(name).is_some_and(selects)
         })?;
         Some(name.clone())
@@ -242,6 +248,11 @@ impl Running {
                     }
         })
     }
+}
+
+fn is_promoting(image: &MetadataImage, link: &str) -> bool {
+    let mut mirrors = image.links().mirrors();
+    mirrors.any(|(_, it)| matches!(it.state, MirrorState::Promoting { .. }) && *it.link == *link)
 }
 
 fn own_client(shared: Shared) -> Client {

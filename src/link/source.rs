@@ -5,17 +5,22 @@ use std::time::Duration;
 use klamm_base::ErrorCode;
 use klamm_base::config::Settings;
 use klamm_base::config::copied_keys::{CopiedKeys, SourceValue, copied_keys};
+use klamm_base::config::def::sasl::file_of_url;
 use klamm_base::metadata::links::{Link, MirrorTopic};
-use klamm_client::cluster::Topics;
+use klamm_broker::Broker;
 use klamm_client::configs::{ConfigEntry, ConfigSource};
+pub use klamm_client::link::source::{SourceError, ends, metadata, offsets};
 use klamm_client::metadata::Topic;
 use klamm_client::{Client, ClusterMetadata};
-use klamm_network::connection::{Address, ClientError, ClientOptions, Resolver};
+use klamm_network::connection::{Address, ClientOptions, token_file};
+use klamm_protocol::links::Note;
 
 /// Larger than the largest batch that Kafka accepts by default (`socket.request.max.bytes`).
 const MAX_RESPONSE_BYTES: usize = 128 << 20;
 /// The most records that one fetch asks for.
 pub const MAX_FETCH_BYTES: usize = 8 << 20;
+/// For one request about configs. A round compares those of this many topics, so that its work is limited.
+pub const TOPICS_AT_ONCE: usize = 250;
 
 /// What a mirror gets of the configs that the source describes.
 pub(crate) fn copied_configs(settings: &Settings, entries: &[ConfigEntry]) -> CopiedKeys {
@@ -31,7 +36,7 @@ pub(crate) fn copied_configs(settings: &Settings, entries: &[ConfigEntry]) -> Co
 }
 
 /// Opens no connection.
-pub fn client(name: &str, link: &Link, resolver: &Resolver) -> Result<Client, String> {
+pub fn client(name: &str, link: &Link, broker: &Broker) -> Result<Client, String> {
     let servers = link.servers.iter().map(|text| text.parse::<Address>());
     let servers: Vec<Address> = servers.collect::<Result<_, _>>()?;
     if servers.is_empty() {
@@ -39,7 +44,7 @@ pub fn client(name: &str, link: &Link, resolver: &Resolver) -> Result<Client, St
     }
     let options = ClientOptions {
         client_id: format!("klamm-link-{name}"),
-        resolver: resolver.clone(),
+        resolver: broker.peers.resolver().clone(),
         connect_timeout: Duration::from_secs(5),
         request_timeout: Duration::from_secs(10),
         // The next round tries again.
@@ -49,31 +54,38 @@ pub fn client(name: &str, link: &Link, resolver: &Resolver) -> Result<Client, St
         checks_responses: true,
         ..ClientOptions::default()
     };
-    Ok(Client::new(servers, options.with_login(&link.login)?))
+    Ok(Client::new(
+        servers,
+        options.with_login(&link.login, forbidden_file(link, broker).is_none())?,
+    ))
 }
 
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum SourceError {
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error("its address now leads to cluster {found}, and not to {expected}")]
-    OtherCluster { expected: String, found: String },
+/// The link's token file, unless the configuration of this node names it.
+fn forbidden_file<'a>(link: &'a Link, broker: &Broker) -> Option<&'a str> {
+    let config = broker.config();
+    let mut allowed = config
+        .sasl
+        .sasl_oauthbearer_allowed_urls
+        .iter()
+        .filter_map(|it| file_of_url(it));
+    token_file(&link.login).filter(|path| !allowed.any(|it| it == *path))
 }
 
-pub async fn metadata(
-    source: &Client,
-    link: &Link,
-    topics: Topics<'_>,
-) -> Result<ClusterMetadata, SourceError> {
-    let metadata = source.metadata(topics, false).await?;
-    let found = metadata.cluster_id.as_deref().unwrap_or_default();
-    if found != link.source_cluster_id {
-        return Err(SourceError::OtherCluster {
-            expected: link.source_cluster_id.clone(),
-            found: found.to_owned(),
-        });
-    }
-    Ok(metadata)
+/// What an operator should know about the link's login on this node.
+pub fn login_warnings(link: &Link, broker: &Broker) -> Vec<Note> {
+    let node = broker.id;
+    let fixed = forbidden_file(link, broker).map(|path| {
+        format!("Node {node} keeps the link's first token, which may expire. To read the file for each login, it needs file://{path} in sasl.oauthbearer.allowed.urls.")
+    });
+    let rules = &broker.config().authorizer;
+    let is_open = !rules.is_enabled()
+        || rules.allow_everyone_if_no_acl_found
+        || rules.super_users().any(|it| it == "User:ANONYMOUS");
+    let open = (is_open && !link.login.0.is_empty()).then(|| {
+        let writes = if link.forwards_writes { ", and write to the source with the link's login" } else { "" };
+        format!("The source is secured, but node {node} lets clients in without an ACL. They can read the mirrors{writes}.")
+    });
+    fixed.into_iter().chain(open).map(Note::warning).collect()
 }
 
 /// Why a mirror has no topic at the source.

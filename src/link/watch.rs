@@ -3,18 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::copy::CopyReport;
+use crate::copy::{CopyReport, Question};
 use crate::{Links, Running};
 use klamm_base::concerns::Concern;
 use klamm_base::ids::TopicId;
 use klamm_base::metrics::links::{LinkGauges, MirrorGauges};
-use klamm_protocol::links::{PartitionProgress, note};
+use klamm_protocol::links::{DescribeLinksRequest, PartitionProgress, note};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 const STOPPED: &str = "link-partition-stopped";
 const WAITING: &str = "link-partition-waits";
 /// The notes that need a person.
-const URGENT_NOTES: [&str; 4] = [
+const URGENT_NOTES: [&str; 5] = [
+    note::HIDDEN,
     note::PROMOTION_WAITS,
     note::SOURCE_UNREACHABLE,
     note::TOPIC_NOT_COPIED,
@@ -25,22 +26,27 @@ type Filter<'a> = dyn Fn(&(TopicId, i32), &PartitionProgress) -> bool + 'a;
 
 impl Links {
     pub async fn gauges(&self) -> Vec<LinkGauges> {
-        let described = self.describe_here(None).await.into_iter().map(|link| {
-            let topics = link.topics.iter().map(|topic| MirrorGauges {
-                topic: topic.name.as_str().into(),
-                lag: topic.lag(),
-                lag_ms: topic.lag_ms(),
+        let described = self
+            .describe_here(&DescribeLinksRequest::default())
+            .await
+            .into_iter()
+            .map(|link| {
+                let topics = link.topics.iter().map(|topic| MirrorGauges {
+                    topic: topic.name.as_str().into(),
+                    lag: topic.lag(),
+                    lag_ms: topic.lag_ms(),
+                });
+                LinkGauges {
+                    link: link.name.as_str().into(),
+                    is_paused: self.running(&link.name).is_some_and(|it| it.link.is_paused),
+                    stopped_partitions: link.topics.iter().map(|it| it.stopped()).sum(),
+                    copied_bytes: link.copied_bytes,
+                    offsets_age_ms: link.offsets_age_ms,
+                    moved_groups: link.moved_groups,
+                    late_records: link.late_records,
+                    topics: topics.collect(),
+                }
             });
-            LinkGauges {
-                link: link.name.as_str().into(),
-                is_paused: self.running(&link.name).is_some_and(|it| it.link.is_paused),
-                stopped_partitions: link.topics.iter().map(|it| it.stopped()).sum(),
-                copied_bytes: link.copied_bytes,
-                offsets_age_ms: link.offsets_age_ms,
-                late_records: link.late_records,
-                topics: topics.collect(),
-            }
-        });
         described.collect()
     }
 
@@ -54,7 +60,8 @@ impl Links {
             let running: Vec<Arc<Running>> = self.running.lock().values().cloned().collect();
             let mut all = Vec::new();
             for running in running {
-                all.extend(self.partition_concerns(&running, &running.report().await));
+                let report = running.ask(Question::Report).await.unwrap_or_default();
+                all.extend(self.partition_concerns(&running, &report));
                 all.extend(self.link_concerns(&running));
             }
             if self.broker.metadata.image().links().all().is_empty() {
@@ -81,7 +88,7 @@ impl Links {
             !it.is_stopped && report.waiting.contains(id)
         };
         let repair = format!(
-            "`klamm link status {link}` lists them. To copy a topic again, delete it in this cluster. To keep it as it is, run `klamm link promote {link} --force --topics TOPIC`."
+            "`klamm link status {link}` lists them. To copy a topic again, run `klamm link recopy {link} --topics TOPIC`. To keep it as it is, run `klamm link promote {link} --force --topics TOPIC`."
         );
         let check = format!(
             "Check the source, the network and the link's rights. `klamm link status {link}` shows more."
@@ -118,6 +125,7 @@ impl Links {
             let own = own.map(|why| format!("Node {} cannot use link {link}: {why}.", self.broker.id));
             let noted = notes.iter().find(|it| it.kind == kind).map(|first| match kind {
                 note::TOPIC_NOT_COPIED => format!("Link {link} cannot copy some topics of its source."),
+                note::HIDDEN => format!("The login of link {link} cannot see all topics and groups that the link has to copy."),
                 note::PROMOTION_WAITS => format!("The promotion of link {link} waits, and its topics accept no records. `klamm link promote {link} --cancel` ends that."),
                 note::LATE_RECORDS => format!("The source of link {link} has records that were written after the promotion."),
                 _ => first.text.clone(),

@@ -37,6 +37,8 @@ pub enum Action {
     CompletePromotion = 7,
     /// From the leader of stopped partitions. Only for ChangeLinks.
     StoreStops = 8,
+    /// Replaces topics with new mirrors. It needs level 3.
+    Recopy = 9,
 }
 
 impl Action {
@@ -52,6 +54,7 @@ impl Action {
             Follow,
             CompletePromotion,
             StoreStops,
+            Recopy,
         ];
         all.into_iter().find(|action| *action as i8 == code)
     }
@@ -68,6 +71,9 @@ pub mod note {
     pub const PROMOTION_WAITS: &str = "link-promotion-waits";
     pub const GROUP_MOVED: &str = "link-group-moved";
     pub const MISSING_USERS: &str = "link-missing-users";
+    /// The login cannot see topics or groups that the link may have to copy.
+    pub const HIDDEN: &str = "link-hidden-at-source";
+    pub const FORWARDING_FAILS: &str = "link-forwarding-fails";
     pub const WARNING: &str = "link-warning";
 }
 
@@ -105,6 +111,8 @@ fields! {
         /// Existing topics become mirrors.
         adopts: bool,
         quiet_ms: i64,
+        /// Topics that cannot be adopted are copied again.
+        [tag 0] recopies: bool,
     }
 
     AffectedTopic {
@@ -113,6 +121,7 @@ fields! {
         /// Of one replica at the source; −1 if it is unknown.
         bytes: i64 = -1,
         is_adopted: bool,
+        [tag 0] is_recopied: bool,
     }
 
     AlterLinksResponse {
@@ -133,6 +142,8 @@ fields! {
         group: Option<String>,
         /// Only what the receiving node does itself.
         is_local: bool,
+        /// With `is_local`: without the topics.
+        [tag 0] is_brief: bool,
     }
 
     OpenAtSource {
@@ -155,6 +166,10 @@ fields! {
         /// Why it is stopped, or waits.
         problem: Option<String>,
         open_transactions: Vec<OpenAtSource>,
+        /// The first offset here.
+        [tag 0] start: i64,
+        /// The end of the last batch that the leader has forwarded.
+        [tag 1] forwarded_to: i64,
     }
 
     DescribedMirror {
@@ -184,6 +199,10 @@ fields! {
         groups: i32,
         late_records: Option<i64>,
         notes: Vec<Note>,
+        /// The groups here have all commits that are older than this. `None` if the controller's node has not copied
+        /// any yet; `offsets_age_ms` is then only a lower limit.
+        [tag 0] commits_age_ms: Option<i64>,
+        [tag 1] moved_groups: Option<i64>,
     }
 
     GroupVerdict {
@@ -219,6 +238,10 @@ fields! {
         /// For `CompletePromotion`: the attempt that was checked.
         since_ms: i64,
         stops: Vec<PartitionStop>,
+        /// For `CompletePromotion`: the source's first offsets where the mirror has earlier ones, otherwise 0.
+        [tag 0] starts: Vec<i64>,
+        /// For `Create` and `Recopy`: a new mirror replaces the topic.
+        [tag 1] is_recopied: bool,
     }
 
     ChangeLinksRequest {
@@ -235,6 +258,8 @@ fields! {
         /// The promotion is for all topics of the link.
         is_whole: bool,
         quiet_ms: i64,
+        /// For `BeginPromotion` of the whole link: the topics that stay mirrors.
+        [tag 0] left_out: Vec<Uuid>,
     }
 
     ChangeLinksResponse {
@@ -250,6 +275,10 @@ impl Note {
             text: text.into(),
             ..Self::default()
         }
+    }
+
+    pub fn warning(text: impl Into<String>) -> Self {
+        Self::new(note::WARNING, text)
     }
 
     pub fn topic(mut self, name: &str) -> Self {
@@ -275,6 +304,14 @@ impl DescribedMirror {
         self.state == "promoted"
     }
 
+    /// `None` if its leader has not answered.
+    pub fn progress(&self, partition: i32) -> Option<&PartitionProgress> {
+        let at = self
+            .partitions
+            .binary_search_by_key(&partition, |it| it.partition);
+        Some(&self.partitions[at.ok()?])
+    }
+
     pub fn lag(&self) -> i64 {
         let known = self.partitions.iter().filter_map(PartitionProgress::lag);
         known.fold(0, i64::saturating_add)
@@ -293,6 +330,19 @@ impl DescribedMirror {
     pub fn is_in_first_copy(&self, progress: &PartitionProgress) -> bool {
         let first_end = self.ends.get(progress.partition as usize);
         first_end.is_some_and(|end| progress.end < *end)
+    }
+}
+
+impl DescribedLink {
+    pub fn mirror(&self, topic: &str) -> Option<&DescribedMirror> {
+        let at = self
+            .topics
+            .binary_search_by(|it| it.name.as_str().cmp(topic));
+        Some(&self.topics[at.ok()?])
+    }
+
+    pub fn notes_of<'a>(&'a self, kinds: &'a [&str]) -> impl Iterator<Item = &'a Note> {
+        self.notes.iter().filter(|it| kinds.contains(&&*it.kind))
     }
 }
 

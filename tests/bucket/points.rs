@@ -227,7 +227,15 @@ fn a_key_that_was_deleted_after_the_restore_point_does_not_return_beside_later_r
         Site::with_directory(&[DEFAULT_INTERVAL, "log.cleaner.backoff.ms=50"]);
     site.at.ok("topic create table -c cleanup.policy=compact -c delete.retention.ms=0 -c max.compaction.lag.ms=1");
     let produce = "produce table --key-separator : --null-marker NULL";
-    site.at.ok_with("gone:old\n", produce);
+    let lines = |value: &str| {
+        ["a", "b", "c"]
+            .map(|key| format!("{key}:{value}\n"))
+            .concat()
+    };
+    site.at.ok_with(
+        &format!("gone:old\n{}", lines(&".".repeat(900_000))),
+        produce,
+    );
     backup_now(&site.at);
     site.at.ok_with("gone:NULL\nkept:new\n", produce);
     let producer: BaseProducer = ClientConfig::new()
@@ -241,16 +249,23 @@ fn a_key_that_was_deleted_after_the_restore_point_does_not_return_beside_later_r
         .send(BaseRecord::to("table").key("other").payload("undone"))
         .unwrap();
     producer.commit_transaction(PATIENCE).unwrap();
-    // Many small uploads make the leader upload the compacted log again.
+    eventually("the removal of the tombstone", || {
+        (!site
+            .at
+            .ok("consume table --from-beginning -e -f %k")
+            .contains("gone"))
+        .then_some(())
+    });
+    // A log that has shrunk is uploaded again.
+    site.at.ok_with(&lines("small"), produce);
     await_snapshot(&site.at, &directory, |report| {
-        site.at.ok_with("kept:new\n", produce);
         let mut topics = report["topics"].as_array().unwrap().iter();
         topics.any(|it| it["name"] == "table" && it["offsets_left_out"] != 0)
     });
     site.node.kill();
 
     let (new, _) = restored(&site.at, &directory, "");
-    assert_eq!(committed(&new.at, "table"), ["old"]);
+    assert_eq!(committed(&new.at, "table"), ["old", "", "", ""]);
     let (latest, _) = restored(&new.at, &directory, "--latest");
     assert!(!committed(&latest.at, "table").contains(&"old".into()));
 }

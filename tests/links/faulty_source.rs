@@ -124,8 +124,13 @@ fn a_damaged_batch_stops_the_partition_at_its_offset() {
     target.await_status("t-0 is stopped: the source sends unusable data at offset 2");
     target.await_end("t", 2);
     assert_eq!(target.values("t"), ["a", "b"]);
+    source.client.produce("t", &[b"d"]);
+    eventually("the loss of a forced promotion", || {
+        let said = target.at.ok("link promote old --force --dry-run");
+        (said.contains("t-0 is stopped") && said.contains("lacks the offsets 2 to 4")).then_some(())
+    });
     *fault.lock() = no_fault();
-    target.await_end("t", 4);
+    target.await_end("t", 5);
 }
 
 #[test]
@@ -134,7 +139,7 @@ fn a_forced_promotion_ends_the_wait_of_a_forwarded_write() {
     let (mut source, mut target) = linked(&fault);
     target.at.ok("link alter old --forward-writes");
     *fault.lock() = Box::new(|key, response| {
-        if key == FETCH {
+        if key == FETCH && response.windows(9).any(|it| it == b"forwarded") {
             response.clear();
         }
     });
@@ -152,4 +157,55 @@ fn a_forced_promotion_ends_the_wait_of_a_forwarded_write() {
     target.at.ok("link promote old --force");
     assert!(waiting.join().unwrap() < timeout);
     assert_eq!(target.client.produce("t", &[b"again"]), 1);
+}
+
+#[test]
+fn a_throttled_link_shows_its_lag_and_holds_writes_that_would_be_repeated() {
+    let fault = Arc::new(Mutex::new(no_fault()));
+    let (mut source, mut target) = linked(&fault);
+    target.at.ok("link alter old --forward-writes");
+    eventually("a link that forwards", || {
+        target.write_within(30_000, "b").is_none().then_some(())
+    });
+    // As Kafka does above a quota: a throttle time, and no topics.
+    *fault.lock() = Box::new(|key, response| {
+        if key == FETCH {
+            response[8] = 50;
+            response.splice(15.., [1, 0]);
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    });
+    source.client.produce("t", &[b"c", b"d"]);
+    target.await_status("2 records");
+    for _ in 0..2 {
+        assert_eq!(
+            target.write_within(200, "once"),
+            Some(ErrorCode::NotEnoughReplicas)
+        );
+    }
+    target.await_status("could not forward a write");
+    assert!(
+        target
+            .at
+            .ok("link promote old --force --dry-run")
+            .contains("lacks the offsets 2 to 3")
+    );
+    *fault.lock() = no_fault();
+    assert_eq!(target.write_within(30_000, "once"), None);
+    assert_eq!(source.values("t"), ["a", "b", "c", "d", "once"]);
+}
+
+#[test]
+fn forwarding_needs_the_right_to_write_idempotently() {
+    const INIT_PRODUCER_ID: u8 = 22;
+    let fault: Fault = Box::new(|key, response| {
+        if key == INIT_PRODUCER_ID {
+            response[8..10]
+                .copy_from_slice(&ErrorCode::ClusterAuthorizationFailed.code().to_be_bytes());
+        }
+    });
+    let (_source, target) = linked(&Arc::new(Mutex::new(fault)));
+    target
+        .at
+        .fails(1, "link alter old --forward-writes", &["IDEMPOTENT_WRITE"]);
 }

@@ -1,18 +1,24 @@
 //! Links between two klamm nodes, judged by docs/links.md. `tests/simulation/mishaps/` adds failures, and
 //! `tests/frameworks/` has Kafka as the source.
 
+mod failover;
 mod faulty_source;
+mod forwarding;
 mod groups;
+mod logins;
 mod promotion;
 mod records;
+mod schemas;
 mod security;
 mod stops;
 mod surfaces;
 
+use klamm_base::ErrorCode;
 use serde_json::Value;
 
 use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
+use crate::support::everyday::{batch, error, produce_request};
 use crate::support::node::Client;
 use crate::support::share::eventually;
 
@@ -77,6 +83,26 @@ impl Site {
             let offsets: Value = serde_json::from_str(&offsets.stdout).ok()?;
             (offsets[0]["latest"] == end).then_some(())
         });
+    }
+
+    fn start_of(&self, topic: &str) -> i64 {
+        self.at.json(&format!("topic offsets {topic}"))[0]["earliest"]
+            .as_i64()
+            .unwrap()
+    }
+
+    /// The warnings of a successful command.
+    fn warnings(&self, line: &str) -> String {
+        let ran = self.at.run(line);
+        ran.failed(0, line, &[]);
+        ran.stderr
+    }
+
+    /// Writes one record to `t` without idempotence.
+    fn write_within(&mut self, timeout_ms: i32, value: &str) -> Option<ErrorCode> {
+        let request =
+            produce_request("t", 0, -1, batch(&[value.as_bytes()])).with_timeout_ms(timeout_ms);
+        error(self.client.call(9, &request).responses[0].partition_responses[0].error_code)
     }
 
     /// The offsets and values of partition 0.

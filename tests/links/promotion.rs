@@ -60,11 +60,13 @@ fn a_promotion_that_cannot_complete_returns_to_mirroring() {
     assert_eq!(target.status()["state"], "mirroring");
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| target.at.ok(&format!("{promote} 60")));
-        eventually("a retriable error", || {
-            (target.client.try_produce("t", 0, -1, batch(&[b"x"]))
-                == Err(ErrorCode::NotEnoughReplicas))
-            .then_some(())
-        });
+        target.await_status("Producers wait for the promotion");
+        let request = produce_request("t", 0, -1, batch(&[b"x"])).with_timeout_ms(100);
+        let response = target.client.call(9, &request);
+        assert_eq!(
+            error(response.responses[0].partition_responses[0].error_code),
+            Some(ErrorCode::NotEnoughReplicas)
+        );
         txn.end(&mut source.client, true);
         waiting.join().unwrap();
     });
@@ -210,4 +212,55 @@ fn another_command_can_cancel_a_promotion() {
         assert!(at.ok("link promote old --cancel").contains("1 topic"));
     });
     assert_eq!(target.status()["state"], "mirroring");
+}
+
+#[test]
+fn a_topic_that_is_never_quiet_fails_the_dry_run_until_it_is_excluded() {
+    let (mut source, mut target) = Site::pair("--exclude-topics busy");
+    source.client.create_topic("busy", &[]);
+    target.at.ok("link alter old --exclude-topics other");
+    std::thread::scope(|scope| {
+        let commands = scope.spawn(|| {
+            let dry_run = "link promote old --quiet-for 2s --dry-run";
+            target
+                .at
+                .fails(1, dry_run, &["busy still gets records", "--exclude-topics"]);
+            target.at.ok("link alter old --exclude-topics busy");
+            assert!(target.at.ok(dry_run).contains("Would promote 1 topic"));
+            assert!(
+                target
+                    .warnings("link promote old --quiet-for 500ms")
+                    .contains("busy stays a mirror")
+            );
+        });
+        while !commands.is_finished() {
+            source.at.ok_with("x\n", "produce busy");
+        }
+    });
+    assert_eq!(target.client.produce("t", &[b"c"]), 2);
+    assert_eq!(target.status()["topics"][0]["state"], "mirroring");
+}
+
+#[test]
+fn a_part_is_judged_by_the_topics_of_the_source() {
+    let (mut source, mut target) = Site::pair("");
+    target.client.create_topic("taken", &[]);
+    source.client.create_topic("taken", &[]);
+    for command in [
+        "promote old --dry-run --quiet-for 0",
+        "promote old",
+        "verify old",
+    ] {
+        target
+            .at
+            .fails(1, &format!("link {command} --topics t.*"), &["Topic taken"]);
+    }
+    target.at.ok("link alter old --forward-writes");
+    target.at.ok("link verify old --topics t");
+    drop(source);
+    target.at.fails(
+        1,
+        "link promote old --topics t --dry-run",
+        &["Cannot ask the source"],
+    );
 }

@@ -218,3 +218,24 @@ fn create_checks_first_and_changes_nothing_after_a_failure() {
         .fails(1, &create(&hidden.node.address(), ".*"), &["advertises"]);
     assert_eq!(target.at.json("link list"), serde_json::json!([]));
 }
+
+#[test]
+fn a_topic_with_the_prefix_of_internal_ones_is_named_and_can_be_copied() {
+    let (mut source, mut target) = Site::pair("");
+    source.client.create_topic("__connect", &[]);
+    source.client.produce("__connect", &[b"a"]);
+    source.client.commit("g", "t", 1);
+    assert!(
+        target
+            .warnings("link verify old")
+            .contains("Topic __connect is not copied")
+    );
+    target.at.ok("link alter old --topics .* __con.*");
+    target.await_end("__connect", 1);
+    assert!(
+        target
+            .at
+            .ok("link promote old --quiet-for 0")
+            .contains("2 topics")
+    );
+}

@@ -49,6 +49,7 @@ fn a_link_needs_rights_on_both_sides_and_never_shows_its_login() {
         &format!("{create} --command-config guest"),
         &["CLUSTER_AUTHORIZATION_FAILED", "guest alter --cluster"],
     );
+    as_admin(&there, "acl allow link describe --cluster");
     as_admin(&here, &create);
     as_admin(&here, "link verify old --client-config link");
     here.fails(
@@ -163,4 +164,97 @@ fn acls_are_added_and_with_exact_also_removed() {
     );
     as_admin(&here, &format!("{copy} --exact --yes"));
     assert_eq!(rules(), theirs + 1, "the rule about the cluster stays");
+}
+
+#[test]
+fn what_the_login_cannot_see_is_never_complete() {
+    let ((source, there), (_target, here)) = (secured(), secured());
+    as_admin(&there, "topic create orders payments");
+    there.ok_with("a\n", "produce orders --command-config admin");
+    as_admin(&there, "consume orders --group billing --from-beginning -e");
+    as_admin(&there, "acl allow link read,describe-configs orders*");
+    let says = |code, line: &str, words: &[&str]| {
+        here.fails(code, &format!("link {line} --command-config admin"), words)
+    };
+    let all_refuse = |words: &[&str]| {
+        for line in [
+            "verify old --client-config link",
+            "promote old",
+            "promote old --dry-run --quiet-for 0",
+        ] {
+            says(1, line, words);
+        }
+    };
+    let unknown = ["all topics that match '.*'", "all groups that match '.*'"];
+    says(
+        0,
+        &format!(
+            "create old --from {} --client-config link --topics .*",
+            source.bootstrap()
+        ),
+        &unknown,
+    );
+    all_refuse(&unknown);
+    says(0, "promote old --force --dry-run", &unknown);
+    let status = as_admin(&here, "link status old");
+    assert!(
+        status.contains(unknown[1]) && !status.contains("is complete"),
+        "{status}"
+    );
+    says(
+        1,
+        "verify old --client-config admin",
+        &["Topic payments has no mirror", "Group billing has offsets"],
+    );
+
+    as_admin(&there, "acl allow link describe --cluster");
+    all_refuse(&["topic payments", "group billing"]);
+    says(1, "promote old --topics orders", &["group billing"]);
+    as_admin(&there, "acl allow link describe --group billing");
+    says(0, "alter old --exclude-topics payments", &[]);
+    says(0, "promote old --quiet-for 0", &[]);
+    says(0, "verify old --client-config admin", &[]);
+}
+
+#[test]
+fn rules_for_roles_are_refused_and_those_for_subjects_are_derived() {
+    use kafka_protocol::messages::CreateAclsRequest;
+    use kafka_protocol::messages::create_acls_request::AclCreation;
+
+    let ((source, there), (target, here)) = (secured(), secured());
+    as_admin(&there, "acl allow guest read t");
+    let copy = format!(
+        "acl copy --from {} --client-config admin --command-config admin",
+        source.bootstrap()
+    );
+    let registry = crate::http::client::Http::to(target.address());
+    registry
+        .as_user("admin", "x")
+        .post("/subjects/t-value/versions", r#"{"schema":"\"int\""}"#)
+        .ok();
+    here.fails(0, &copy, &["--subjects"]);
+    here.ok(&format!("{copy} --subjects"));
+    registry.as_user("guest", "x").get("/schemas/ids/1").ok();
+
+    let mut client = Client::connect(source.address());
+    rights::log_in(&mut client, "admin");
+    let denial = AclCreation::default()
+        .with_resource_type(2)
+        .with_resource_name("t".into())
+        .with_principal("RedpandaRole:interns".into())
+        .with_host("*".into())
+        .with_operation(3)
+        .with_permission_type(2);
+    assert_eq!(
+        client
+            .call(
+                2,
+                &CreateAclsRequest::default().with_creations(vec![denial])
+            )
+            .results[0]
+            .error_code,
+        0
+    );
+    here.fails(1, &copy, &["no groups or roles", "no rule was added"]);
+    here.fails(0, &format!("{copy} --dry-run"), &["has no effect"]);
 }

@@ -108,3 +108,26 @@ fn keeping_tombstones_longer_does_not_continue_a_mirror_that_has_missed_them() {
     target.start_again();
     await_words(&here, "link status old", "may have missed deletions");
 }
+
+#[test]
+fn a_new_leader_knows_that_the_source_has_kept_tombstones_only_shortly() {
+    let ((source, there), (mut target, here)) =
+        (process(&["log.cleaner.backoff.ms=50"]), process(&[]));
+    there.ok("topic create t --config cleanup.policy=compact --config delete.retention.ms=0 --config segment.ms=1 --config min.cleanable.dirty.ratio=0");
+    there.ok_with("first=a\n", "produce t --key-separator =");
+    // After the first batch, this rate keeps the link from fetching.
+    here.ok(&format!(
+        "link create old --from {} --topics t --rate 1",
+        source.bootstrap()
+    ));
+    await_words(&here, "consume t --from-beginning --exit-at-end", "a");
+    write_a_record_that_compaction_removes(&there);
+    there.ok("topic alter t --config delete.retention.ms=86400001");
+    await_words(&here, "config describe --topic t", "86400001");
+    target.stop();
+    target.start_again();
+    here.ok("link alter old --rate 0");
+    await_words(&here, "link status old", "may have missed deletions");
+    here.ok("link recopy old --topics t");
+    here.ok("link verify old");
+}

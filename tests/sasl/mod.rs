@@ -6,7 +6,7 @@ mod delegation_tokens;
 mod fuzz;
 mod libraries;
 mod login;
-mod oauthbearer;
+pub mod oauthbearer;
 mod passwords;
 mod protocol;
 mod secrets;

@@ -23,27 +23,27 @@ const NO_KEYS: &str = r#"{"keys":[]}"#;
 const AUDIENCE: &str = "sasl.oauthbearer.expected.audience=kafka";
 
 /// A key that signs tokens.
-struct Issuer {
+pub struct Issuer {
     id: &'static str,
     key: EncodingKey,
 }
 
 impl Issuer {
-    fn new(id: &'static str) -> Self {
+    pub fn new(id: &'static str) -> Self {
         let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let key = EncodingKey::from_ec_der(&pair.serialize_der());
         Self { id, key }
     }
 
     /// The document with the public key.
-    fn keys(&self) -> String {
+    pub fn keys(&self) -> String {
         let mut key = Jwk::from_encoding_key(&self.key, Algorithm::ES256).unwrap();
         key.common.key_id = Some(self.id.into());
         json!({ "keys": [key] }).to_string()
     }
 
     /// A token of alice that is valid for a minute, with changed claims.
-    fn token(&self, change: Value) -> String {
+    pub fn token(&self, change: Value) -> String {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap()
@@ -103,7 +103,7 @@ fn provider(tls: Option<ServerConfig>, answer: impl Fn(&str) -> String + Send + 
     port
 }
 
-fn found(body: &str) -> String {
+pub fn found(body: &str) -> String {
     let length = body.len();
     format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{body}")
 }

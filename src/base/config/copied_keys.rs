@@ -1,4 +1,6 @@
 //! The keys of a mirror topic that follow its source. Pure.
+//!
+//! Invariant: a config that is unknown or unusable never makes the mirror delete more than its source.
 
 use super::alter;
 use super::def::TOPIC;
@@ -15,6 +17,21 @@ const OWN_KEYS: [&str; 6] = [
 ];
 /// The beginnings of the keys of tiered storage.
 const OWN_PREFIXES: [&str; 2] = ["local.retention.", "remote."];
+
+const UNLIMITED: &str = "9223372036854775807";
+/// The values that delete nothing.
+const KEEPING: [(&str, &str); 4] = [
+    ("cleanup.policy", ""),
+    ("delete.retention.ms", UNLIMITED),
+    ("retention.bytes", "-1"),
+    ("retention.ms", "-1"),
+];
+/// Kafka 3.6 has replaced it with [`TIMESTAMP_LIMITS`] (KIP-937). Until 4.0, it is their default.
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+const TIMESTAMP_LIMITS: [&str; 2] = [
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+];
 
 /// Whether a mirror topic has the source's value of this key.
 pub fn is_copied(key: &str) -> bool {
@@ -44,10 +61,7 @@ pub fn copied_keys<'a>(
     source: impl Iterator<Item = SourceValue<'a>>,
 ) -> CopiedKeys {
     let mut copied = CopiedKeys::default();
-    for SourceValue { key, value, is_own } in source.filter(|it| is_copied(it.key)) {
-        // Kafka keeps records for ever with any negative time.
-        let is_unlimited = key == "retention.ms" && value.starts_with('-');
-        let value = if is_unlimited { "-1" } else { value };
+    for SourceValue { key, value, is_own } in translated(source) {
         let is_default = TOPIC.find(key).is_none_or(|known| {
             let default = settings.inherited(known);
             default.as_deref() == Some(value)
@@ -60,9 +74,48 @@ pub fn copied_keys<'a>(
             copied.values.insert(key.to_owned(), value.to_owned());
         } else {
             copied.unsupported.push(format!("{key}={value}"));
+            let keeping = KEEPING.iter().filter(|(kept, _)| *kept == key);
+            copied
+                .values
+                .extend(keeping.map(|(_, value)| (key.to_owned(), (*value).to_owned())));
         }
     }
+    // Compaction would begin earlier than at the source.
+    if copied
+        .unsupported
+        .iter()
+        .any(|it| it.starts_with("min.compaction.lag.ms="))
+    {
+        copied.values.insert("cleanup.policy".into(), String::new());
+    }
     copied
+}
+
+/// The configs of an older Kafka or of another broker, as Kafka 4 would name them.
+fn translated<'a>(source: impl Iterator<Item = SourceValue<'a>>) -> Vec<SourceValue<'a>> {
+    let mut all: Vec<SourceValue<'a>> = source.filter(|it| is_copied(it.key)).collect();
+    for (key, value) in KEEPING {
+        match all.iter_mut().find(|it| it.key == key) {
+            // Kafka takes any negative limit for none, and Redpanda has the policy `none`.
+            Some(told) if told.value.starts_with('-') || told.value == "none" => told.value = value,
+            Some(_) => {}
+            None => all.push(SourceValue {
+                key,
+                value,
+                is_own: false,
+            }),
+        }
+    }
+    if let Some(at) = all.iter().position(|it| it.key == TIMESTAMP_DIFFERENCE) {
+        let difference = all.remove(at);
+        for key in TIMESTAMP_LIMITS {
+            all.retain(|it| it.key != key || it.value != UNLIMITED);
+            if all.iter().all(|it| it.key != key) {
+                all.push(SourceValue { key, ..difference });
+            }
+        }
+    }
+    all
 }
 
 #[cfg(test)]
@@ -70,11 +123,61 @@ mod tests {
     use super::*;
     use crate::config::testing::overrides;
 
+    fn copied(source: &[(&str, &str)], key: &str) -> Option<String> {
+        let source = source.iter().map(|(key, value)| SourceValue {
+            key,
+            value,
+            is_own: false,
+        });
+        copied_keys(&Settings::default(), source).values.remove(key)
+    }
+
+    #[test]
+    fn unusable_and_untold_configs_keep_all_records() {
+        for (key, keeping) in KEEPING
+            .into_iter()
+            .filter(|(key, _)| *key != "retention.bytes")
+        {
+            for source in [
+                &[(key, "none")][..],
+                &[(key, "-5")],
+                &[(key, "compact,archive")],
+                &[],
+            ] {
+                assert_eq!(copied(source, key).as_deref(), Some(keeping), "{source:?}");
+            }
+        }
+        let source = [
+            ("cleanup.policy", "compact"),
+            ("min.compaction.lag.ms", "long"),
+        ];
+        assert_eq!(copied(&source, "cleanup.policy").as_deref(), Some(""));
+    }
+
+    #[test]
+    fn timestamps_that_an_older_kafka_accepts_are_accepted() {
+        let [after, before] = TIMESTAMP_LIMITS;
+        assert_eq!(
+            copied(&[(TIMESTAMP_DIFFERENCE, UNLIMITED)], after).as_deref(),
+            Some(UNLIMITED)
+        );
+        let all = [
+            (TIMESTAMP_DIFFERENCE, "5"),
+            (after, "7"),
+            (before, UNLIMITED),
+        ];
+        assert_eq!(
+            [after, before].map(|key| copied(&all, key).unwrap()),
+            ["7", "5"]
+        );
+    }
+
     #[test]
     fn own_and_inherited_values_are_copied_unless_they_concern_nodes() {
         let source = [
             ("retention.ms", "-3600000", false),
             ("segment.ms", "604800000", false),
+            ("delete.retention.ms", "86400000", false),
             ("cleanup.policy", "delete", true),
             ("min.insync.replicas", "2", true),
             ("remote.storage.enable", "true", true),

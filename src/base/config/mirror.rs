@@ -15,8 +15,9 @@ pub struct Mirror {
     pub lowest_producer_id: ProducerId,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MirrorState {
+    #[default]
     Mirroring,
     /// Producers wait until the source has had no new record for `quiet_ms`. `since_ms` tells one attempt
     /// from another.

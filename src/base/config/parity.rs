@@ -99,6 +99,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("console.enable", "Only in klamm."),
     ("console.read.only", "Only in klamm."),
     ("http.security.listener.name", "Only in klamm."),
+    ("sasl.oauthbearer.allowed.urls", "Only in klamm. Kafka has a system property of this name."),
     ("http.allowed.hosts", "Only in klamm."),
     ("http.allowed.origins", "Only in klamm."),
     ("http.request.max.bytes", "Only in klamm."),

@@ -44,7 +44,7 @@ pub struct Link {
     pub is_closing: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MirrorTopic {
     /// Empty after the link is deleted.
     pub link: Arc<str>,
@@ -58,6 +58,12 @@ pub struct MirrorTopic {
     pub ends: Vec<Offset>,
     /// By partition.
     pub stops: BTreeMap<i32, StoredStop>,
+    /// The ends of the mirror at a forced promotion, or −1. This field and the next ones need level 3.
+    pub forced_ends: Vec<Offset>,
+    /// The ids that the topic had before it was copied again. Their offsets of groups count for this one.
+    pub replaced: Vec<TopicId>,
+    /// The source's former configs let it remove the tombstones from before this time.
+    pub purged_to_ms: TimestampMs,
 }
 
 /// Why a partition has stopped, where its next leader may be unable to find that out again.
@@ -112,6 +118,18 @@ impl LinksImage {
         self.mirrors.get(&topic)
     }
 
+    /// See [`MirrorTopic::replaced`].
+    pub fn replaced_by(&self, topic: TopicId) -> &[TopicId] {
+        self.mirror(topic).map_or(&[], |it| &it.replaced)
+    }
+
+    /// For a mirror that has replaced a topic: the source's end at that time. Groups may be at any offset below it.
+    pub fn recopied_end(&self, topic: TopicId, partition: i32) -> Option<Offset> {
+        self.mirror(topic)
+            .filter(|it| !it.is_promoted() && !it.replaced.is_empty())?
+            .end_of(partition)
+    }
+
     /// The topics of all links, including promoted ones.
     pub fn mirrors(&self) -> impl Iterator<Item = (TopicId, &Arc<MirrorTopic>)> {
         self.mirrors.iter().map(|(id, mirror)| (*id, mirror))
@@ -130,6 +148,7 @@ impl LinksImage {
             let mirror = Arc::make_mut(self.mirrors.get_mut(&id).expect("it was just listed"));
             debug_assert!(mirror.is_promoted(), "a mirror needs its link");
             (mirror.link, mirror.ends) = ("".into(), Vec::new());
+            mirror.forced_ends = Vec::new();
         }
     }
 

@@ -583,16 +583,27 @@ fn any_mirror() -> impl Strategy<Value = Arc<MirrorTopic>> {
         }
     });
     let stops = proptest::collection::btree_map(any::<i32>(), stop, 0..3);
-    (any_text(), state, any::<(u128, i64, Vec<i64>)>(), stops).prop_map(
-        |(link, state, (id, began_ms, ends), stops)| {
-            Arc::new(MirrorTopic {
-                link,
-                source_id: Uuid::from_u128(id),
-                began_ms,
-                state,
-                ends,
-                stops,
-            })
-        },
+    let tagged = any::<(Option<i64>, Option<u128>, i64)>();
+    (
+        any_text(),
+        state,
+        any::<(u128, i64, Vec<i64>)>(),
+        stops,
+        tagged,
     )
+        .prop_map(
+            |(link, state, (id, began_ms, ends), stops, (forced, replaced, purged_to_ms))| {
+                Arc::new(MirrorTopic {
+                    link,
+                    source_id: Uuid::from_u128(id),
+                    began_ms,
+                    state,
+                    ends,
+                    stops,
+                    forced_ends: Vec::from_iter(forced),
+                    replaced: Vec::from_iter(replaced.map(Uuid::from_u128)),
+                    purged_to_ms,
+                })
+            },
+        )
 }

@@ -22,6 +22,9 @@ metrics! {
     pub PAUSED = gauge "klamm_link_paused" ["link"];
     /// The time since the offsets of groups were last copied. Only the controller's node reports it.
     pub OFFSETS_AGE = gauge "klamm_link_offsets_age_seconds" ["link"];
+    /// Groups without members whose offsets no longer follow the source, usually because a client has committed here.
+    /// Only the controller's node reports it.
+    pub MOVED = gauge "klamm_link_moved_groups" ["link"];
     /// Records that the source got after their topics were promoted. Only the controller's node reports it.
     pub LATE = gauge "klamm_link_late_records" ["link"];
 }
@@ -33,6 +36,7 @@ pub struct LinkGauges {
     pub stopped_partitions: usize,
     pub copied_bytes: i64,
     pub offsets_age_ms: Option<i64>,
+    pub moved_groups: Option<i64>,
     pub late_records: Option<i64>,
     pub topics: Vec<MirrorGauges>,
 }
@@ -53,6 +57,9 @@ impl Samples {
             self.add(&COPIED, &name, link.copied_bytes);
             if let Some(ms) = link.offsets_age_ms {
                 self.add_real(&OFFSETS_AGE, &name, ms as f64 / 1000.0);
+            }
+            if let Some(groups) = link.moved_groups {
+                self.add(&MOVED, &name, groups);
             }
             if let Some(records) = link.late_records {
                 self.add(&LATE, &name, records);

@@ -63,6 +63,8 @@ pub struct Session {
     pub(super) sent_away: SentAway,
     /// Set with the first batch that is forwarded to the source of a link.
     pub(super) forwarding: OnceLock<mpsc::Sender<Forward>>,
+    /// Since when produce requests have waited for a promotion or a paused link.
+    pub(super) held_since: Mutex<Option<Instant>>,
     /// A hash of the group for which the client has last committed without being a member.
     pub(super) committed_group: AtomicU64,
     /// Set with the first fetch of a consumer in another rack.
@@ -187,6 +189,7 @@ impl Session {
             rejected_batches: OnceLock::new(),
             sent_away: SentAway::default(),
             forwarding: OnceLock::new(),
+            held_since: Mutex::new(None),
             committed_group: AtomicU64::new(0),
             redirects: OnceLock::new(),
             vouched: OnceLock::new(),

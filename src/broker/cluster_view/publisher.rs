@@ -64,6 +64,9 @@ pub fn run(
             let deleted = std::mem::take(&mut deleted);
             let was_deleted = |id| deleted.contains(&id);
             let now = broker.clock.wall_ms();
+            broker
+                .replicas
+                .delete_replaced(&replaced_topics(&change.new), now);
             broker.replicas.delete_found_topics(was_deleted, now);
             let old = Arc::<MetadataImage>::default();
             let delta = Arc::new(MetadataDelta::between(&old, &change.new));
@@ -152,11 +155,17 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
             .settings()
             .transaction_verification
             .store(verifies, Ordering::Relaxed);
-        broker.groups.reconfigure(GroupConfig::of(&broker.config()));
         let now = broker.clock.mono();
         broker
             .replication
             .reconfigure(&broker.config().replication, now);
+    }
+    let is_replaced = |id: &TopicId| old.links().replaced_by(*id) != new.links().replaced_by(*id);
+    if configured || delta.topics.keys().any(is_replaced) {
+        broker.groups.reconfigure(GroupConfig {
+            replaced_topics: replaced_topics(new),
+            ..GroupConfig::of(&broker.config())
+        });
     }
     if configured || delta.access {
         let config = broker.config();
@@ -223,8 +232,34 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
             .shares
             .coordinator
             .notify_all(&ShareRequest::TopicsDeleted(ids));
-        broker.groups.on_topics_deleted(deleted);
+        let lost = deleted
+            .iter()
+            .filter(|it| !has_successor(new, &it.name, it.id));
+        let lost = lost.flat_map(|topic| {
+            let ids = old.links().replaced_by(topic.id).iter().chain([&topic.id]);
+            ids.map(|id| DeletedTopic {
+                name: topic.name.clone(),
+                id: *id,
+            })
+        });
+        broker.groups.on_topics_deleted(lost.collect());
     }
+}
+
+/// The former ids of all topics that a link has copied again.
+fn replaced_topics(image: &MetadataImage) -> HashSet<TopicId> {
+    image
+        .links()
+        .mirrors()
+        .flat_map(|(_, it)| it.replaced.iter().copied())
+        .collect()
+}
+
+fn has_successor(image: &MetadataImage, name: &str, id: TopicId) -> bool {
+    image
+        .topics()
+        .id_of(name)
+        .is_some_and(|new| image.links().replaced_by(new).contains(&id))
 }
 
 /// A new coordinator repeats this, because the previous one may have failed first.
@@ -279,6 +314,13 @@ fn delete_topics(broker: &Broker, change: &MetadataChange) -> Vec<DeletedTopic> 
     let ids: Vec<TopicId> = gone.iter().map(|topic| topic.id).collect();
     for id in &ids {
         broker.replication.following.forget(*id);
+    }
+    let replaced = gone.iter().filter(|it| has_successor(new, &it.name, it.id));
+    let replaced: HashSet<TopicId> = replaced.map(|it| it.id).collect();
+    if !replaced.is_empty() {
+        broker
+            .replicas
+            .delete_replaced(&replaced, broker.clock.wall_ms());
     }
     broker.replicas.delete(&ids, broker.clock.wall_ms());
     for topic in &gone {

@@ -156,7 +156,12 @@ impl Broker {
         let image = self.metadata.image();
         let partition = image.topic_by_id(key.topic_id)?.partition(key.partition)?;
         // Later leaders may copy the records below the start offset.
-        (!image.is_being_restored(key.topic_id)).then_some(partition.leader_epoch)
+        let is_copied = image.is_being_restored(key.topic_id)
+            || image
+                .links()
+                .recopied_end(key.topic_id, key.partition)
+                .is_some();
+        (!is_copied).then_some(partition.leader_epoch)
     }
 
     async fn apply_state_change(&self, change: &StateChange) -> Result<(), ErrorCode> {

@@ -80,6 +80,19 @@ pub async fn run(
     }
 }
 
+fn is_being_copied(broker: &Broker, partition: &SharePartition) -> bool {
+    let image = broker.metadata.image();
+    let key = &partition.key;
+    let goal = image.links().recopied_end(key.topic_id, key.partition);
+    image.is_being_restored(key.topic_id)
+        || goal.is_some_and(|goal| {
+            partition
+                .log
+                .mirror_offsets()
+                .is_some_and(|it| it.log_end < goal)
+        })
+}
+
 /// Returns the epochs that writes must have, and the offset from which the first one removes the state.
 async fn load(
     broker: &Broker,
@@ -87,11 +100,7 @@ async fn load(
     config: Arc<ShareGroupConfig>,
 ) -> Result<PartitionState, ErrorCode> {
     // The state may be above the log end, and would be rewound.
-    if broker
-        .metadata
-        .image()
-        .is_being_restored(partition.key.topic_id)
-    {
+    if is_being_copied(broker, partition) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
     let asked = PartitionState {

@@ -13,9 +13,10 @@ use crate::connect::source::{SourceOptions, at_source};
 use crate::error::Result;
 use crate::outcome::{Outcome, conclude};
 use crate::output::{Format, note};
-use klamm_base::metadata::access::AclResourceType::{Group, Topic, TransactionalId};
-use klamm_base::metadata::access::{Acl, AclOperation, AclPermission};
+use klamm_base::metadata::access::AclResourceType::{Group, Subject, Topic, TransactionalId};
+use klamm_base::metadata::access::{Acl, AclOperation, AclPermission, AclResource, PatternType};
 use klamm_client::Client;
+use klamm_client::acls::mistakes::mistake;
 use klamm_network::connection::ClientError;
 
 const RULES_PER_REQUEST: usize = 1000;
@@ -34,10 +35,14 @@ pub struct Copy {
     /// Also remove the rules about topics, groups and transactional ids that the source lacks
     #[arg(long)]
     exact: bool,
+    /// Also give the rights to read and write each topic for its subjects in the schema registry
+    #[arg(long)]
+    subjects: bool,
     /// Show the changes; change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before rules are removed, or before a change that locks the administrators out
+    /// Do not ask before rules are removed, before a denial without effect, or before a change that locks the
+    /// administrators out
     #[arg(long, short)]
     yes: bool,
 }
@@ -58,11 +63,21 @@ impl Copy {
             .map_err(explained)?
             .into_iter()
             .collect();
-        let theirs: BTreeSet<Acl> = wire::all(&source)
+        let mut theirs: BTreeSet<Acl> = wire::all(&source)
             .await
             .map_err(at_source)?
             .into_iter()
             .collect();
+        let of_subjects: Vec<Acl> = theirs.iter().flat_map(for_subjects).collect();
+        if self.subjects {
+            theirs.extend(of_subjects);
+        } else if !of_subjects.is_empty()
+            && ours.union(&theirs).all(|it| it.resource.kind != Subject)
+        {
+            note(
+                "warning: no rule is about subjects, so the schema registry refuses these users. --subjects adds rules like those for their topics.",
+            );
+        }
         let added: Vec<Acl> = theirs.difference(&ours).cloned().collect();
         let is_removed =
             |acl: &&Acl| self.exact && matches!(acl.resource.kind, Topic | Group | TransactionalId);
@@ -74,6 +89,11 @@ impl Copy {
         for acl in added.iter().filter(|it| stops_all_producers(it)) {
             note(format!(
                 "warning: this rule stops the producers in this cluster, too: {acl}"
+            ));
+        }
+        for (acl, why) in added.iter().filter_map(|it| Some((it, mistake(it)?))) {
+            note(format!(
+                "warning: this rule has no effect here: {acl}; {why}"
             ));
         }
         if added.is_empty() && removed.is_empty() {
@@ -118,6 +138,40 @@ impl Copy {
             }
         })
     }
+}
+
+/// The same rule for the subjects that serializers use for a topic by default.
+fn for_subjects(acl: &Acl) -> Vec<Acl> {
+    use AclOperation::{All, Read, Write};
+    let AclResource {
+        kind: Topic,
+        name,
+        pattern,
+    } = &acl.resource
+    else {
+        return Vec::new();
+    };
+    let operations: &[AclOperation] = match (acl.operation, acl.permission) {
+        // A serializer also looks its schema up.
+        (All, _) | (Write, AclPermission::Allow) => &[Read, Write],
+        (Read | Write, _) => &[acl.operation],
+        _ => &[],
+    };
+    let is_one = *pattern == PatternType::Literal && **name != *"*";
+    let endings: &[&str] = if is_one { &["-key", "-value"] } else { &[""] };
+    let rule = |operation: &AclOperation, ending: &str| Acl {
+        resource: AclResource {
+            kind: Subject,
+            name: format!("{name}{ending}").into(),
+            pattern: *pattern,
+        },
+        operation: *operation,
+        ..acl.clone()
+    };
+    operations
+        .iter()
+        .flat_map(|operation| endings.iter().map(move |it| rule(operation, it)))
+        .collect()
 }
 
 /// `klamm link promote` suggests such a rule for the source.

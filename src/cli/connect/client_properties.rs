@@ -11,12 +11,21 @@ use crate::config_import::properties;
 use crate::error::{CliError, Result};
 use crate::files;
 use klamm_base::config::def::sasl::{file_of_url, jaas};
-use klamm_network::connection::Credentials;
+use klamm_network::connection::{Credentials, TokenProvider, TokenSource};
+
+/// Only librdkafka has these keys, and its files have no escapes.
+const LITERAL: [&str; 4] = [
+    "sasl.username",
+    "sasl.password",
+    "sasl.oauthbearer.client.id",
+    "sasl.oauthbearer.client.secret",
+];
+const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
 /// Reads the file. Keys that have nothing to do with the connection are ignored.
 pub(super) fn read(path: &Path) -> Result<Login> {
     let text = files::read_properties(path)?;
-    let login = Properties(properties::read(&text)).login();
+    let login = Properties::of(&text).login();
     login.map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))
 }
 
@@ -29,6 +38,25 @@ struct Protocol {
 }
 
 impl Properties {
+    fn of(text: &str) -> Self {
+        let key_of = |line: &str| line.split('=').next().unwrap_or_default().trim().to_owned();
+        let lines = text.split_inclusive(['\n', '\r']);
+        // Java has the passwords of stores, too, so other keys must show whose file it is.
+        let is_of_librdkafka = lines
+            .clone()
+            .map(key_of)
+            .any(|key| LITERAL.contains(&&*key) || stores::is_of_librdkafka(&key));
+        let escaped = lines.map(|line| {
+            let key = key_of(line);
+            if LITERAL.contains(&&*key) || (is_of_librdkafka && key.ends_with(".password")) {
+                line.replace('\\', r"\\")
+            } else {
+                line.to_owned()
+            }
+        });
+        Self(properties::read(&escaped.collect::<String>()))
+    }
+
     fn login(&self) -> Result<Login> {
         self.check_joined_lines()?;
         let protocol = self.protocol()?;
@@ -104,9 +132,7 @@ impl Properties {
         let name = self.get(&["sasl.mechanism", "sasl.mechanisms"]);
         let mechanism = name.map(str::parse).transpose().map_err(CliError::Usage)?;
         if name.is_some_and(|name| name.eq_ignore_ascii_case("OAUTHBEARER")) {
-            let token = self.token()?;
-            let sasl = Credentials::bearer_token(token.trim());
-            return Ok(Identity::new(sasl, &token, name));
+            return self.oauth();
         }
         let options = self.jaas_options()?;
         let option = |name: &str, key: &str| {
@@ -138,15 +164,72 @@ impl Properties {
         Ok(jaas::options(entries.into_iter()))
     }
 
-    /// Tokens come from files. klamm does not fetch them from a server.
-    fn token(&self) -> Result<String> {
-        let url = self.get(&["sasl.oauthbearer.token.endpoint.url"]);
-        match url.and_then(file_of_url) {
-            Some(path) => from_file(Path::new(&path)),
-            None => Err(CliError::Usage(
-                "klamm does not fetch OAUTHBEARER tokens from a server; write a token to a file, and set sasl.oauthbearer.token.endpoint.url=file:///PATH, or use --mechanism OAUTHBEARER --password-file FILE".into(),
-            )),
+    fn oauth(&self) -> Result<Identity> {
+        let options = self.jaas_options()?;
+        let of_java = options.iter().filter_map(|(name, value)| {
+            Some(format!("{}={value}", name.strip_prefix("extension_")?))
+        });
+        let of_librdkafka = self
+            .get(&["sasl.oauthbearer.extensions"])
+            .into_iter()
+            .flat_map(|it| it.split(','));
+        let extensions = of_java
+            .chain(of_librdkafka.map(|it| it.trim().to_owned()))
+            .collect();
+        let url = self.get(&[TOKEN_URL]).unwrap_or_default();
+        let Some(path) = file_of_url(url) else {
+            let source = TokenSource::Provider(Box::new(self.provider(url, options)?));
+            return Ok(Identity {
+                sasl: Credentials::tokens(source, extensions),
+                http: None,
+            });
+        };
+        let token = from_file(Path::new(&path))?.trim().to_owned();
+        let source = TokenSource::File {
+            path,
+            token: token.clone(),
+        };
+        Ok(Identity::new(
+            Credentials::tokens(source, extensions),
+            &token,
+            Some("OAUTHBEARER"),
+        ))
+    }
+
+    fn provider(&self, url: &str, mut options: BTreeMap<String, String>) -> Result<TokenProvider> {
+        let is_https = url.starts_with("https://");
+        if !(is_https || url.starts_with("http://")) || url.contains('@') {
+            return Err(CliError::Usage(format!(
+                "OAUTHBEARER needs {TOKEN_URL}: file:///PATH for a file with a token, or the https:// URL of a provider, without a user in it"
+            )));
         }
+        options.extend(
+            self.get(&["https.ca.location"])
+                .map(|it| ("ssl.ca.location".into(), it.into())),
+        );
+        let find = |keys: &[&str], option: &str| {
+            self.get(keys)
+                .map(str::to_owned)
+                .or(options.get(option).cloned())
+        };
+        let credential = |part: &str, option: &str| {
+            let [java, librdkafka] =
+                ["client.credentials.", ""].map(|it| format!("sasl.oauthbearer.{it}client.{part}"));
+            find(&[&java, &librdkafka], option).ok_or_else(|| {
+                CliError::Usage(format!(
+                    "there is no {option} in sasl.jaas.config, and no {librdkafka}"
+                ))
+            })
+        };
+        Ok(TokenProvider {
+            url: url.to_owned(),
+            tls: is_https
+                .then(|| stores::of_properties(&options))
+                .transpose()?,
+            client_id: credential("id", "clientId")?,
+            client_secret: credential("secret", "clientSecret")?,
+            scope: find(&["sasl.oauthbearer.scope"], "scope"),
+        })
     }
 }
 
@@ -155,7 +238,7 @@ mod tests {
     use super::*;
 
     fn login(text: &str) -> Result<String, String> {
-        let login = Properties(properties::read(text)).login();
+        let login = Properties::of(text).login();
         let login = login.map_err(|error| error.to_string())?;
         Ok(format!("{:?} {:?}", login.servers, login.identity))
     }
@@ -181,6 +264,22 @@ sasl.password=hunter2
         assert!(told.contains("k2") && told.contains("as alice"), "{told}");
         assert!(!told.contains("hunter2"), "{told}");
         assert_eq!(login(librdkafka).unwrap(), told);
+    }
+
+    #[test]
+    fn only_files_of_java_have_escapes() {
+        let librdkafka = Properties::of(
+            "sasl.username=EU\\tom\r\nsasl.password=a\\\\b\\\r\nssl.key.password=c\\n",
+        );
+        let keys = ["sasl.username", "sasl.password", "ssl.key.password"];
+        assert_eq!(
+            keys.map(|it| librdkafka.get(&[it]).unwrap()),
+            [r"EU\tom", r"a\\b\", r"c\n"]
+        );
+        assert_eq!(
+            Properties::of(r"ssl.key.password=a\\b").get(&keys),
+            Some(r"a\b")
+        );
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub struct Login {
 #[derive(Clone, Debug)]
 pub struct Identity {
     pub sasl: Credentials,
-    /// HTTP has no login for delegation tokens.
+    /// `None` for delegation tokens and client credentials.
     pub http: Option<Authorization>,
 }
 

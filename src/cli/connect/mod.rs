@@ -20,7 +20,7 @@ use clap::{ArgMatches, Args, FromArgMatches};
 use self::login::Login;
 use self::options::{LoginOptions, own_broker};
 use self::own_node::OwnNode;
-pub use self::registry::RegistryOptions;
+pub use self::registry::{RegistryOptions, SourceRegistry};
 use super::error::{CliError, Result};
 use super::partitions::TopicPartitions;
 use super::tips;

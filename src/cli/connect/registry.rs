@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::login::Login;
-use super::{password, stores};
+use super::{Connect, password, stores};
 use crate::error::{CliError, Result};
 use crate::files;
 use klamm_client::registry::{Authorization, Registry, Server, Url};
@@ -45,6 +45,38 @@ pub struct RegistryOptions {
     /// Use the login and the TLS settings of the brokers for --registry, too
     #[arg(long, global = true, conflicts_with_all = ["registry_user", "registry_password_file", "registry_ca"])]
     registry_same_login: bool,
+}
+
+/// A second registry, from which a command copies.
+#[derive(Args)]
+pub struct SourceRegistry {
+    /// The registry to copy
+    #[arg(long, value_name = "URL")]
+    from: String,
+    /// Log in there as this user, or with this API key
+    #[arg(long, value_name = "NAME", requires = "from_password_file")]
+    from_user: Option<String>,
+    /// File with the password in its first line; without --from-user, a bearer token
+    #[arg(long, value_name = "FILE", value_parser = files::path())]
+    from_password_file: Option<PathBuf>,
+    /// Trust the certificate authorities in this file there (PEM)
+    #[arg(long, value_name = "FILE", value_parser = files::path())]
+    from_ca: Option<PathBuf>,
+}
+
+impl SourceRegistry {
+    pub fn open(self, like: &Connect) -> Result<Registry> {
+        let options = RegistryOptions {
+            registry: Some(self.from.clone()),
+            registry_user: self.from_user,
+            registry_password_file: self.from_password_file,
+            registry_ca: self.from_ca,
+            registry_same_login: false,
+        };
+        let opened =
+            urls(&self.from).and_then(|_| options.open(&[], &Login::default(), like.timeout));
+        opened.map_err(|error| CliError::Usage(error.to_string().replace("--registry", "--from")))
+    }
 }
 
 impl RegistryOptions {

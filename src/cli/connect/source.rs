@@ -30,14 +30,14 @@ pub struct Source {
 }
 
 impl SourceOptions {
-    pub fn read(self) -> Result<Source> {
+    pub fn read(&self) -> Result<Source> {
         let login = self
             .client_config
             .as_deref()
             .map(client_properties::read)
             .transpose()?;
         let in_file = login.as_ref().filter(|_| self.from.is_empty());
-        let servers = in_file.map_or(self.from, |it| it.servers.clone());
+        let servers = in_file.map_or(&self.from, |it| &it.servers).clone();
         Ok(Source { servers, login })
     }
 }

@@ -23,6 +23,10 @@ const SYNONYMS: [(&str, &str); 6] = [
     ("ssl.key.location", KEY),
 ];
 
+pub(super) fn is_of_librdkafka(key: &str) -> bool {
+    SYNONYMS.iter().any(|(theirs, _)| *theirs == key)
+}
+
 /// The TLS of `--ca`, `--cert` and `--cert-key`. Without any, the authorities of the system count.
 pub(super) fn of_options(
     ca: Option<&Path>,

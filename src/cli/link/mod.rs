@@ -1,5 +1,6 @@
 //! `klamm link`: copies topics and groups from another cluster, at the same offsets.
 
+mod losses;
 mod promote;
 mod requests;
 mod settings;
@@ -45,6 +46,8 @@ enum LinkCommand {
     Alter(settings::Alter),
     /// Check that the mirrors have the records of the source
     Verify(verify::Verify),
+    /// Copy mirrors again, and keep the offsets of their groups
+    Recopy(settings::Recopy),
     /// Turn mirrors into ordinary topics
     Promote(promote::Promote),
     /// Delete a link whose topics are promoted or deleted
@@ -60,6 +63,7 @@ pub fn run(args: LinkArgs) -> Result {
         LinkCommand::Status(command) => runtime::run(command.run(client, format)),
         LinkCommand::Alter(command) => runtime::run(command.run(client, format)),
         LinkCommand::Verify(command) => runtime::run(command.run(client, format)),
+        LinkCommand::Recopy(command) => runtime::run(command.run(client, format)),
         LinkCommand::Promote(command) => runtime::run_to_the_end(command.run(client, format)),
         LinkCommand::Delete(command) => runtime::run(command.run(client, format)),
     }

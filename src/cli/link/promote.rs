@@ -6,12 +6,14 @@ use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::requests::{POLL, alter, describe, left_behind, request, shortened, with_notes};
+use super::losses::{self, Loss};
+use super::requests::{POLL, alter, describe, request, shortened, warn, with_notes};
 use crate::error::{CliError, Result};
 use crate::output::{Format, lines, note, report};
 use crate::{runtime, when};
 use klamm_client::Client;
-use klamm_client::link::status::LinkStatus;
+use klamm_client::link::selection::Selection;
+use klamm_client::link::status::{LinkStatus, NoteStatus};
 use klamm_client::words::plural;
 use klamm_client::words::span;
 use klamm_protocol::links::{
@@ -22,6 +24,14 @@ use klamm_protocol::links::{
 const PROPAGATION: Duration = Duration::from_secs(2);
 /// Most topics in the suggested rule.
 const NAMED_TOPICS: usize = 5;
+/// What else is missing after a forced promotion, as far as the link has last seen.
+const FORCED_NOTES: [&str; 5] = [
+    links::note::GROUP_MOVED,
+    links::note::HIDDEN,
+    links::note::NODE_SILENT,
+    links::note::TOPIC_NOT_COPIED,
+    links::note::WARNING,
+];
 
 #[derive(Args)]
 #[command(
@@ -40,7 +50,7 @@ pub struct Promote {
     /// Name of the link
     #[arg(value_name = "NAME")]
     name: String,
-    /// Only these topics, as regular expressions [default: all, and the link takes no new topics]
+    /// Only these topics, as regular expressions [default: all that the link selects, and it takes no new topics]
     #[arg(long, value_name = "PATTERN", num_args = 1..)]
     topics: Vec<String>,
     /// How long the source must have had no new record
@@ -55,7 +65,7 @@ pub struct Promote {
     /// End a promotion whose command was killed; its topics are mirrors again
     #[arg(long, conflicts_with_all = ["topics", "quiet_for", "max_wait", "force", "dry_run"])]
     cancel: bool,
-    /// Show what would be promoted; change nothing
+    /// Check whether the promotion would complete now; change nothing
     #[arg(long)]
     dry_run: bool,
 }
@@ -69,30 +79,13 @@ struct Promoted {
     /// With `forced`: every partition, as it was just before.
     partitions: Vec<Loss>,
     offsets_age_seconds: Option<f64>,
+    notes: Vec<NoteStatus>,
 }
 
 #[derive(Serialize)]
 struct Cancelled<'a> {
     link: &'a str,
     topics: Vec<String>,
-}
-
-#[derive(Serialize)]
-struct Loss {
-    topic: String,
-    partition: i32,
-    /// `None` if its leader has not answered.
-    end: Option<i64>,
-    /// The last one that the link has seen.
-    source_end: Option<i64>,
-    lag_seconds: Option<f64>,
-    aborted_transactions: Vec<Aborted>,
-}
-
-#[derive(Serialize)]
-struct Aborted {
-    producer_id: i64,
-    first_offset: i64,
 }
 
 impl Promote {
@@ -107,24 +100,8 @@ impl Promote {
         if self.cancel {
             return self.cancel(client, format, &mirrors).await;
         }
-        let is_whole = self.topics.is_empty() && !mirrors.is_empty();
-        let missing = if is_whole {
-            left_behind(&before)
-        } else {
-            Vec::new()
-        };
-        if self.force {
-            missing
-                .iter()
-                .for_each(|it| note(format!("warning: {}", it.text)));
-        } else if missing.is_empty() {
-            self.check(&mirrors)?;
-        } else {
-            return Err(with_notes(
-                "topics of the source are not copied, so nothing was promoted".into(),
-                &missing,
-                None,
-            ));
+        if !self.force {
+            self.check(&before, &mirrors)?;
         }
         let action = if self.force {
             Action::ForcePromotion
@@ -132,6 +109,14 @@ impl Promote {
             Action::BeginPromotion
         };
         let begun = alter(client, &self.request(action)).await?;
+        let mut notes = begun.notes;
+        notes.extend(
+            before
+                .notes_of(&FORCED_NOTES)
+                .filter(|_| self.force)
+                .cloned(),
+        );
+        warn(&notes);
         let mut topics: Vec<String> = begun.topics.into_iter().map(|it| it.name).collect();
         topics.sort();
         if !self.force && !self.dry_run && !topics.is_empty() {
@@ -163,9 +148,12 @@ impl Promote {
             partitions: mirrors
                 .iter()
                 .filter(|_| self.force)
-                .flat_map(|it| losses(it))
+                .flat_map(|it| losses::of_topic(it))
                 .collect(),
-            offsets_age_seconds: LinkStatus::of(&before).offsets_age_seconds,
+            offsets_age_seconds: before
+                .commits_age_ms
+                .and(LinkStatus::of(&before).offsets_age_seconds),
+            notes: notes.iter().map(NoteStatus::of).collect(),
         };
         format.print(&promoted, || lines(&promoted.lines()))
     }
@@ -210,8 +198,13 @@ impl Promote {
     }
 
     /// Producers that have moved would wait in vain.
-    fn check(&self, mirrors: &[&DescribedMirror]) -> Result {
-        let stopped = mirrors.iter().flat_map(|topic| {
+    fn check(&self, link: &DescribedLink, mirrors: &[&DescribedMirror]) -> Result {
+        let selection = Selection::of_topics(&link.link.topics).map_err(CliError::failed)?;
+        let is_selected = selection.test();
+        let promoted = mirrors
+            .iter()
+            .filter(|it| !self.topics.is_empty() || is_selected(&it.name));
+        let stopped = promoted.flat_map(|topic| {
             let stopped = topic.partitions.iter().filter(|it| it.is_stopped);
             stopped.map(|it| {
                 format!(
@@ -229,7 +222,10 @@ impl Promote {
         Err(CliError::Several {
             message: "partitions are stopped, so nothing was promoted".into(),
             items,
-            tip: Some("delete their topics here to copy them again, or keep them as they are with --force --topics TOPIC".into()),
+            tip: Some(format!(
+                "copy their topics again with `klamm link recopy {} --topics TOPIC`, or keep them as they are with --force --topics TOPIC",
+                self.name
+            )),
         })
     }
 
@@ -312,29 +308,6 @@ fn is_complete(link: &DescribedLink, topics: &[String]) -> bool {
     awaited.all(DescribedMirror::is_promoted)
 }
 
-fn losses(topic: &DescribedMirror) -> impl Iterator<Item = Loss> {
-    (0..topic.partition_count).map(|number| {
-        let at = topic
-            .partitions
-            .binary_search_by_key(&number, |it| it.partition);
-        let progress = at.ok().map(|at| &topic.partitions[at]);
-        let open = progress.iter().flat_map(|it| &it.open_transactions);
-        Loss {
-            topic: topic.name.clone(),
-            partition: number,
-            end: progress.map(|it| it.end),
-            source_end: progress.map(|it| it.source_end).filter(|end| *end >= 0),
-            lag_seconds: progress.map(|it| it.lag_ms as f64 / 1000.0),
-            aborted_transactions: open
-                .map(|it| Aborted {
-                    producer_id: it.producer_id,
-                    first_offset: it.first_offset,
-                })
-                .collect(),
-        }
-    })
-}
-
 impl Promoted {
     fn lines(&self) -> Vec<String> {
         if self.topics.is_empty() {
@@ -352,7 +325,7 @@ impl Promoted {
             self.link
         )];
         if self.forced {
-            lines.extend(self.losses());
+            lines.extend(losses::describe(&self.partitions, self.offsets_age_seconds));
         } else if !self.dry_run {
             let topics = if self.topics.len() > NAMED_TOPICS {
                 vec!["TOPIC".to_owned()]
@@ -369,51 +342,6 @@ impl Promoted {
                 self.link
             ));
         }
-        lines
-    }
-
-    fn losses(&self) -> Vec<String> {
-        let missing = self.partitions.iter().filter_map(|it| {
-            let name = format!("{}-{}", it.topic, it.partition);
-            match (it.end, it.source_end) {
-                (Some(end), Some(source_end)) if source_end > end => Some(format!(
-                    "Partition {name} lacks the offsets {end} to {}.",
-                    source_end - 1
-                )),
-                (Some(_), Some(_)) => None,
-                (Some(end), None) => Some(format!(
-                    "Partition {name} lacks the offsets from {end} on, if the source has any."
-                )),
-                (None, _) => Some(format!(
-                    "Partition {name} has no leader that answers, so its state is unknown."
-                )),
-            }
-        });
-        let aborted = self.partitions.iter().flat_map(|loss| {
-            loss.aborted_transactions.iter().map(|it| {
-                format!(
-                    "In {}-{}, the transaction of producer {} from offset {} on is aborted.",
-                    loss.topic, loss.partition, it.producer_id, it.first_offset
-                )
-            })
-        });
-        let mut lines = shortened(missing.collect());
-        let oldest = self
-            .partitions
-            .iter()
-            .filter_map(|it| it.lag_seconds)
-            .fold(0.0, f64::max);
-        lines.push(format!(
-            "Records that the source got in the last {} may be missing.",
-            span(oldest.max(1.0))
-        ));
-        lines.extend(shortened(aborted.collect()));
-        lines.extend(self.offsets_age_seconds.map(|age| {
-            format!(
-                "Groups repeat what they have read in the last {}.",
-                span(age)
-            )
-        }));
         lines
     }
 }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use crate::error::{CliError, Result};
+use crate::output::note;
 use klamm_base::ErrorCode;
 use klamm_client::Client;
 use klamm_network::connection::ClientError;
 use klamm_protocol::links::{
     Action, AlterLinksRequest, AlterLinksResponse, DescribeLinksRequest, DescribeLinksResponse,
-    DescribedLink, Note, note,
+    DescribedLink, Note,
 };
 
 /// Between two looks at a link while a command waits.
@@ -65,13 +66,17 @@ pub async fn describe(client: &Client, link: &str, topics: &[String]) -> Result<
     Ok(described)
 }
 
-/// About the topics of the source that match the link, and have no mirror.
-pub fn left_behind(link: &DescribedLink) -> Vec<Note> {
-    let notes = link
-        .notes
-        .iter()
-        .filter(|it| it.kind == note::TOPIC_NOT_COPIED);
-    notes.cloned().collect()
+pub fn warn<'a>(notes: impl IntoIterator<Item = &'a Note>) {
+    let notes: Vec<&Note> = notes.into_iter().collect();
+    for same in notes.chunk_by(|a, b| {
+        a.kind == b.kind
+            && a.group.is_some() == b.group.is_some()
+            && a.topic.is_some() == b.topic.is_some()
+    }) {
+        for text in shortened(same.iter().map(|it| it.text.clone()).collect()) {
+            note(format!("warning: {text}"));
+        }
+    }
 }
 
 pub fn with_notes(message: String, notes: &[Note], tip: Option<String>) -> CliError {

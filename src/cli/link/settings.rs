@@ -1,13 +1,13 @@
-//! `klamm link create`, `alter` and `delete`.
+//! `klamm link create`, `alter`, `recopy` and `delete`.
 
 use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::requests::{POLL, alter, describe, request};
+use super::requests::{POLL, alter, describe, request, warn};
 use crate::connect::source::SourceOptions;
 use crate::error::{CliError, Result};
-use crate::output::{Format, note};
+use crate::output::Format;
 use klamm_base::units;
 use klamm_client::Client;
 use klamm_client::link::status::NoteStatus;
@@ -44,14 +44,14 @@ struct Settings {
 
 #[derive(Args)]
 #[command(
-    after_help = "A node first checks the addresses of all brokers of the source, the rights there, the names and the free space. The user at the source needs READ and DESCRIBE_CONFIGS on the topics, and DESCRIBE on the groups. The cluster stores its login and never shows it.
+    after_help = "A node first checks the addresses of all brokers of the source, the rights there, the names and the free space. The user at the source needs READ and DESCRIBE_CONFIGS on the topics, and DESCRIBE on the groups and on the cluster. The cluster stores its login and never shows it.
 
-A pattern must match a whole name. Topics whose names begin with __ are never copied. Later topics that match are copied, too.
+A pattern must match a whole name. A name that begins with __ needs a pattern that does, too. Later topics that match are copied, too.
 
 Examples:
   klamm link create old --from old.example:9092 --topics '.*'
   klamm link create old --client-config old.properties --topics 'orders.*' _schemas --rate 50MiB
-  klamm link create back --from second.example:9092 --topics '.*' --adopt"
+  klamm link create back --from second.example:9092 --topics '.*' --adopt --recopy"
 )]
 pub struct Create {
     #[command(flatten)]
@@ -59,15 +59,38 @@ pub struct Create {
     /// Topics to copy, as regular expressions; '.*' is all
     #[arg(long, value_name = "PATTERN", num_args = 1.., required = true)]
     topics: Vec<String>,
-    /// Turn existing topics into mirrors if the source has their records, and delete the offsets of their
-    /// groups here
+    /// Turn existing topics into mirrors if their last batches equal the source's. The source's offsets of
+    /// groups replace those here
     #[arg(long)]
     adopt: bool,
+    /// Copy the topics again that cannot be adopted. Their records are set aside for seven days
+    #[arg(long, requires = "adopt")]
+    recopy: bool,
 }
 
 #[derive(Args)]
 #[command(
-    after_help = "Each option replaces its setting; an empty pattern matches nothing. A topic that no longer matches stays a mirror until you promote or delete it. A new address needs --client-config again.
+    after_help = "Use it for a topic with a stopped partition. Stop the topic's consumers in this cluster first. Each node sets the present records aside for seven days, and `klamm cluster status` says where.
+
+Examples:
+  klamm link recopy old --topics orders --dry-run
+  klamm link recopy old --topics orders"
+)]
+pub struct Recopy {
+    /// Name of the link
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// Mirrors to copy again, as regular expressions
+    #[arg(long, value_name = "PATTERN", num_args = 1.., required = true)]
+    topics: Vec<String>,
+    /// Check everything; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Args)]
+#[command(
+    after_help = "Each option replaces its setting; an empty pattern matches nothing. A topic that no longer matches stays a mirror until you delete it, or promote it with --topics. A new address needs --client-config again.
 
 Examples:
   klamm link alter old --pause
@@ -118,6 +141,7 @@ struct NewTopic {
     partitions: i32,
     bytes: Option<i64>,
     adopted: bool,
+    recopied: bool,
 }
 
 impl Settings {
@@ -153,6 +177,7 @@ impl Create {
         let request = AlterLinksRequest {
             topics: Some(without_empty(self.topics)),
             adopts: self.adopt,
+            recopies: self.recopy,
             ..self.settings.request(Action::Create)?
         };
         change(client, format, &request, ["Created", "Would create"]).await
@@ -180,6 +205,17 @@ impl Alter {
     }
 }
 
+impl Recopy {
+    pub async fn run(self, client: &Client, format: Format) -> Result {
+        let request = AlterLinksRequest {
+            is_dry_run: self.dry_run,
+            topics: Some(self.topics),
+            ..request(Action::Recopy, &self.name)
+        };
+        change(client, format, &request, ["Changed", "Would change"]).await
+    }
+}
+
 impl Delete {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let request = AlterLinksRequest {
@@ -203,14 +239,13 @@ async fn change(
         let problems = await_topics(client, link, &response).await?;
         response.notes.extend(problems);
     }
-    for warning in &response.notes {
-        note(format!("warning: {}", warning.text));
-    }
+    warn(&response.notes);
     let topics = response.topics.iter().map(|topic| NewTopic {
         name: topic.name.clone(),
         partitions: topic.partitions,
         bytes: Some(topic.bytes).filter(|bytes| *bytes >= 0),
         adopted: topic.is_adopted,
+        recopied: topic.is_recopied,
     });
     let changed = Changed {
         link: link.clone(),
@@ -231,6 +266,8 @@ impl Changed {
     fn summary(&self) -> String {
         let (adopted, new): (Vec<&NewTopic>, Vec<&NewTopic>) =
             self.topics.iter().partition(|it| it.adopted);
+        let (again, new): (Vec<&NewTopic>, Vec<&NewTopic>) =
+            new.into_iter().partition(|it| it.recopied);
         let [copies, adopts] = if self.dry_run {
             ["would copy", "would adopt"]
         } else {
@@ -249,6 +286,12 @@ impl Changed {
                 bytes.map_or(String::new(), |bytes| format!(" and {}", size(bytes))),
             ));
         }
+        if !again.is_empty() {
+            parts.push(format!(
+                "{copies} {} again",
+                plural(again.len() as i64, "topic")
+            ));
+        }
         if !adopted.is_empty() {
             parts.push(format!(
                 "{adopts} {}",
@@ -259,7 +302,15 @@ impl Changed {
         if self.dry_run {
             return text + ".";
         }
-        text + &format!(". `klamm link status {}` shows the progress.", self.link)
+        let aside = if again.is_empty() {
+            ""
+        } else {
+            " `klamm cluster status` shows where the former records are set aside."
+        };
+        text + &format!(
+            ". `klamm link status {}` shows the progress.{aside}",
+            self.link
+        )
     }
 }
 

@@ -283,7 +283,7 @@ fn problems(link: &LinkStatus) -> Vec<String> {
     let mut lines = shortened(of_partitions);
     if link.stopped_partitions > 0 {
         lines.push(format!(
-            "A stopped partition keeps its records. To copy its topic again, delete the topic here. To keep it as it is, run `klamm link promote {} --force --topics TOPIC`.",
+            "A stopped partition keeps its records. To copy its topic again, run `klamm link recopy {0} --topics TOPIC`. To keep it as it is, run `klamm link promote {0} --force --topics TOPIC`.",
             link.name
         ));
     }

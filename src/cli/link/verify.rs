@@ -1,13 +1,14 @@
 //! `klamm link verify`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::requests::{POLL, describe, left_behind, shortened};
+use super::requests::{POLL, describe, shortened, warn};
 use crate::connect::source::{SourceOptions, at_source};
 use crate::error::{CliError, Result};
 use crate::output::{Format, Table};
@@ -15,22 +16,25 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
 use klamm_client::Client;
 use klamm_client::bounds::{Bounds, bounds};
-use klamm_client::cluster::Topics;
 use klamm_client::configs::ConfigResource;
 use klamm_client::link::batches::PartitionReader;
+use klamm_client::link::groups::AllOffsets;
+use klamm_client::link::inventory::Inventory;
 use klamm_client::link::verify::{Comparison, Range, compare};
 use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::words::plural;
-use klamm_protocol::links::DescribedMirror;
+use klamm_protocol::links::{DescribedLink, DescribedMirror, Note, note};
 
 const PARTITIONS_AT_ONCE: usize = 4;
 /// Retention can delete the first records during a comparison.
 const ATTEMPTS: usize = 3;
+/// How long the link may take for a new topic or group.
+const ARRIVAL: Duration = Duration::from_secs(8);
 
 #[derive(Args)]
 #[command(
-    after_help = "Reads all records of both clusters as an ordinary client, so it needs the login for the source again. It compares the offsets and checksums of all batches, up to the end that the source has when a topic's turn comes. For a compacted topic, it compares the last committed value of each key. The exit code is 0 if all topics are equal.
+    after_help = "Reads all records of both clusters as an ordinary client, so it needs the login for the source again. It compares the offsets and checksums of all batches, up to the end that the source has when a topic's turn comes. For a compacted topic, it compares the last committed value of each key. The exit code is 0 if every matching topic of the source has an equal mirror, every group has offsets here, and the login can see all of them.
 
 Examples:
   klamm link verify old
@@ -53,6 +57,8 @@ struct Verified {
     equal: bool,
     batches: u64,
     keys: u64,
+    /// Offsets that the source has, and that were deleted here after the promotion.
+    deleted_here: i64,
     differences: Vec<String>,
 }
 
@@ -80,39 +86,27 @@ impl Verify {
                 .collect();
         }
         let source = source.client(client)?;
-        let found = source
-            .metadata(Topics::None, false)
+        let inventory = Inventory::read(&source, &link.link, &self.topics)
             .await
-            .map_err(at_source)?
-            .cluster_id
-            .unwrap_or_default();
-        if found != link.link.source_cluster_id {
-            return Err(at_source(format!(
-                "it is cluster {found}, but the link copies cluster {}",
-                link.link.source_cluster_id
-            )));
-        }
-        if link.topics.is_empty() {
+            .map_err(at_source)?;
+        inventory
+            .groups
+            .error
+            .as_ref()
+            .map_or(Ok(()), |why| Err(at_source(why)))?;
+        warn(&inventory.warnings);
+        let topics = self.compare(&source, client, &inventory).await?;
+        let hidden: Vec<String> = inventory.hidden().map(|it| it.text).collect();
+        if topics.is_empty() && hidden.is_empty() {
             return Err(CliError::failed(format!(
                 "link {} has no topics",
                 self.name
             )));
         }
-        let mut topics = Vec::new();
-        for mirror in &link.topics {
-            let mut verified = verify(&source, client, mirror).await?;
-            (verified.topic, verified.equal) =
-                (mirror.name.clone(), verified.differences.is_empty());
-            topics.push(verified);
-        }
-        let missing = left_behind(&link)
-            .into_iter()
-            .filter(|_| self.topics.is_empty());
-        topics.extend(missing.map(|note| Verified {
-            topic: note.topic.unwrap_or_default(),
-            differences: vec![note.text],
-            ..Verified::default()
-        }));
+        let shorter = topics.iter().filter(|it| it.deleted_here > 0).map(|it| {
+            Note::warning(format!("Topic {} has deleted {} since its promotion that the source still has. They were not compared.", it.topic, plural(it.deleted_here, "offset")))
+        });
+        warn(&shorter.collect::<Vec<Note>>());
         format.print(&topics, || {
             let mut table = Table::new(&["TOPIC", "RESULT", ">BATCHES", ">KEYS"]);
             for it in &topics {
@@ -127,21 +121,113 @@ impl Verify {
             table.render()
         })?;
         let different = topics.iter().filter(|it| !it.equal).count();
-        if different == 0 {
-            return Ok(());
-        }
-        Err(CliError::Several {
-            message: format!(
-                "{} of {} not equal",
-                different,
+        let message = match different {
+            0 if hidden.is_empty() => return Ok(()),
+            0 => "it is unknown whether the copy is complete".into(),
+            _ => format!(
+                "{different} of {} not equal",
                 plural(topics.len() as i64, "topic")
             ),
-            items: shortened(topics.into_iter().flat_map(|it| it.differences).collect()),
+        };
+        let differences = topics.into_iter().flat_map(|it| it.differences);
+        Err(CliError::Several {
+            message,
+            items: [shortened(hidden), shortened(differences.collect())].concat(),
             tip: Some(format!(
                 "`klamm link status {}` shows the lag and stopped partitions",
                 self.name
             )),
         })
+    }
+
+    /// All mirrors, and the topics of the source that have none.
+    async fn compare(
+        &self,
+        source: &Client,
+        own: &Client,
+        inventory: &Inventory,
+    ) -> Result<Vec<Verified>> {
+        let link = self.await_mirrors(own, inventory).await?;
+        let mut topics: BTreeMap<&str, Verified> = BTreeMap::new();
+        for mirror in &link.topics {
+            topics.insert(&mirror.name, verify(source, own, mirror).await?);
+        }
+        for name in inventory
+            .topics()
+            .map(|it| &it.name)
+            .filter(|it| link.mirror(it).is_none())
+        {
+            let why = reason(&link, name).unwrap_or_else(|| format!("Topic {name} has no mirror. Check the rights of the link's login, and your own in this cluster."));
+            topics.entry(name).or_default().differences.push(why);
+        }
+        for (topic, group) in missing_offsets(own, &link, &inventory.groups).await? {
+            let why =
+                format!("Group {group} has offsets in topic {topic} at the source, and none here.");
+            topics.entry(topic).or_default().differences.push(why);
+        }
+        let named = topics.into_iter().map(|(name, it)| Verified {
+            topic: name.to_owned(),
+            equal: it.differences.is_empty(),
+            ..it
+        });
+        Ok(named.collect())
+    }
+
+    async fn await_mirrors(&self, own: &Client, inventory: &Inventory) -> Result<DescribedLink> {
+        let deadline = Instant::now() + ARRIVAL;
+        loop {
+            let link = describe(own, &self.name, &self.topics).await?;
+            let is_known =
+                |it: &Topic| link.mirror(&it.name).is_some() || reason(&link, &it.name).is_some();
+            if inventory.topics().all(is_known) || Instant::now() >= deadline {
+                return Ok(link);
+            }
+            sleep(POLL).await;
+        }
+    }
+}
+
+/// Why the link does not copy a topic, if it knows.
+fn reason(link: &DescribedLink, topic: &str) -> Option<String> {
+    let mut notes = link.notes_of(&[note::TOPIC_NOT_COPIED, note::HIDDEN]);
+    notes
+        .find(|it| it.topic.as_deref() == Some(topic))
+        .map(|it| it.text.clone())
+}
+
+/// Topics and groups. Offsets move all the time, so only their existence is compared.
+async fn missing_offsets<'a>(
+    own: &Client,
+    link: &DescribedLink,
+    theirs: &'a AllOffsets,
+) -> Result<BTreeSet<(&'a str, &'a str)>> {
+    let deadline = Instant::now() + ARRIVAL;
+    loop {
+        let ours = own
+            .await_offsets_of_groups(&|it| theirs.groups.contains_key(it.as_bytes()))
+            .await?;
+        let mut missing = BTreeSet::new();
+        for (name, group) in &theirs.groups {
+            let has = |at| {
+                ours.groups
+                    .get(name)
+                    .is_some_and(|it| it.offsets.contains_key(at))
+            };
+            let lacking = group.offsets.keys().filter(|at| {
+                !has(at)
+                    && link
+                        .mirror(&at.0)
+                        .is_some_and(|it| at.1 < it.partition_count)
+            });
+            missing.extend(lacking.map(|(topic, _)| (topic.as_str(), name.as_str())));
+        }
+        if missing.is_empty() || Instant::now() >= deadline {
+            return ours
+                .error
+                .filter(|_| !missing.is_empty())
+                .map_or(Ok(missing), |why| Err(why.into()));
+        }
+        sleep(POLL).await;
     }
 }
 
@@ -236,6 +322,11 @@ impl Pair<'_> {
                 keys,
                 difference,
             } = comparison?;
+            if self.mirror.is_promoted() {
+                let Bounds { earliest, latest } = theirs[partition];
+                verified.deleted_here +=
+                    ours[partition].earliest.clamp(earliest, latest) - earliest;
+            }
             (verified.batches, verified.keys) = (verified.batches + batches, verified.keys + keys);
             verified
                 .differences

@@ -2,6 +2,7 @@
 
 mod check;
 mod compatibility;
+mod copy;
 mod delete;
 mod diff;
 pub(super) mod file;
@@ -58,6 +59,8 @@ enum SchemaCommand {
     Delete(delete::Delete),
     /// Show or set the compatibility level
     Compatibility(compatibility::Compatibility),
+    /// Copy the schemas of another registry, with their ids
+    Copy(copy::Copy),
 }
 
 pub fn run(args: SchemaArgs) -> Result {
@@ -69,6 +72,7 @@ pub fn run(args: SchemaArgs) -> Result {
             SchemaCommand::Show(command) => command.run(registry, format).await,
             SchemaCommand::Register(command) => command.run(registry, format).await,
             SchemaCommand::Check(command) => command.run(registry, format).await,
+            SchemaCommand::Copy(command) => command.run(&args.connect, registry, format).await,
             SchemaCommand::Diff(command) => command.run(registry, format).await,
             SchemaCommand::Delete(command) => command.run(registry, format).await,
             SchemaCommand::Compatibility(command) => command.run(registry, format).await,

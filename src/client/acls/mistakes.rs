@@ -23,7 +23,11 @@ fn looks_like_pattern(name: &str) -> bool {
 }
 
 fn of_user(principal: &str) -> Option<String> {
-    let name = principal.strip_prefix("User:")?;
+    let Some(name) = principal.strip_prefix("User:") else {
+        return Some(format!(
+            "no client is {principal:?}: klamm has users, but no groups or roles"
+        ));
+    };
     let kind = name
         .split_once(':')
         .map(|(kind, _)| kind.to_ascii_lowercase());
@@ -50,7 +54,7 @@ fn of_resource(resource: &AclResource) -> Option<String> {
     let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     let why = match resource.kind {
         AclResourceType::User if name == "User:*" => "write the name of one user",
-        AclResourceType::User => return of_user(name),
+        AclResourceType::User => return of_user(name).filter(|_| name.starts_with("User:")),
         _ if looks_like_pattern(name) => ONLY_PREFIXES,
         _ if name.contains(',') => "give each name as an argument of its own",
         _ if name.trim() != name => "the name begins or ends with a blank",

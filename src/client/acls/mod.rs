@@ -1,6 +1,6 @@
 //! Reads, creates and deletes ACLs. [`review`] says beforehand whether a change is a mistake.
 
-mod mistakes;
+pub mod mistakes;
 pub mod names;
 pub mod review;
 pub mod settings;

@@ -16,6 +16,7 @@ use crate::cluster::{Client, topic_name};
 use crate::offsets::IsolationLevel;
 use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, Offset, TopicId, TopicPartition};
 use klamm_network::connection::ClientError;
+use klamm_protocol::record::legacy;
 use klamm_protocol::record::owned::{self, Record};
 
 /// First version with topic ids instead of names.
@@ -136,13 +137,16 @@ pub(crate) async fn fetch(
             Some(Arc::from(&**topic.topic))
         };
         let Some(name) = name else { continue };
-        let row = |data: PartitionData| {
-            (
-                TopicPartition::new(name.clone(), data.partition_index),
-                data,
-            )
-        };
-        rows.extend(topic.partitions.into_iter().map(row));
+        for mut data in topic.partitions {
+            let partition = TopicPartition::new(name.clone(), data.partition_index);
+            if let Some(records) = data.records.as_mut().filter(|it| legacy::has_messages(it)) {
+                *records = legacy::convert(records).map_err(|error| ClientError::Records {
+                    partition: partition.clone(),
+                    reason: error.to_string(),
+                })?;
+            }
+            rows.push((partition, data));
+        }
     }
     Ok(rows)
 }

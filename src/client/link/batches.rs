@@ -17,12 +17,13 @@ use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::Batch;
+use klamm_protocol::record::legacy::is_converted;
 
 /// How the first batch that a source returns for the last offset of a mirror relates to the mirror's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Likeness {
     Equal,
-    /// Compaction has changed one of them, or has removed the source's.
+    /// Compaction has changed one of them, or has removed the source's. This proves nothing.
     Compacted,
     Different,
 }
@@ -35,8 +36,12 @@ pub fn likeness(own: &BatchHeader, source: &BatchHeader, is_compacted: bool) -> 
     };
     let is_cleaned = |it: &BatchHeader| lacks_records(it) || it.delete_horizon_ms().is_some();
     if identity(own) != identity(source) {
-        let is_removed = is_compacted && source.base_offset > own.last_offset();
-        return if is_removed {
+        let is_removed = source.base_offset > own.last_offset();
+        // In the old formats, compaction does not keep the first offset of a batch.
+        let is_shortened = is_converted(source)
+            && source.base_offset > own.base_offset
+            && source.last_offset() == own.last_offset();
+        return if is_compacted && (is_removed || is_shortened) {
             Likeness::Compacted
         } else {
             Likeness::Different
@@ -44,11 +49,22 @@ pub fn likeness(own: &BatchHeader, source: &BatchHeader, is_compacted: bool) -> 
     }
     if own.crc == source.crc {
         Likeness::Equal
-    } else if is_cleaned(own) || is_cleaned(source) {
+    } else if is_cleaned(own) || is_cleaned(source) || may_be_packed_differently(own, source) {
         Likeness::Compacted
     } else {
         Likeness::Different
     }
+}
+
+/// A converted batch is compressed again, and another release or processor may get other bytes.
+pub(super) fn may_be_packed_differently(own: &BatchHeader, source: &BatchHeader) -> bool {
+    let [own_fields, source_fields] = [own, source].map(|it| BatchHeader {
+        batch_length: 0,
+        leader_epoch: 0,
+        crc: 0,
+        ..*it
+    });
+    is_converted(source) && source.compression_id() != 0 && own_fields == source_fields
 }
 
 /// Whether a batch has fewer records than offsets.

@@ -1,8 +1,8 @@
 //! Reads the offsets of many groups at once, and commits the copies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -10,7 +10,7 @@ use kafka_protocol::messages::offset_commit_request::{
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
     DescribeGroupsRequest, ListGroupsRequest, OffsetCommitRequest, OffsetCommitResponse,
-    OffsetFetchRequest,
+    OffsetFetchRequest, OffsetFetchResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -30,6 +30,8 @@ const STABLE: i16 = 7;
 /// First version of OffsetCommit with topic ids.
 const TOPIC_IDS: i16 = 10;
 const GROUPS_PER_REQUEST: usize = 500;
+/// Where each group needs a request of its own. They share one round trip.
+const REQUESTS_AT_ONCE: usize = 250;
 
 /// The texts share the memory of their response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,8 +39,8 @@ pub struct GroupOffsets {
     pub has_members: bool,
     /// Its offsets are the start offsets of a share group.
     pub is_share: bool,
-    /// Some offsets are missing, because an open transaction commits them.
-    pub is_unstable: bool,
+    /// The topics in which a transaction is about to replace its offsets.
+    pub unstable: BTreeSet<StrBytes>,
     /// Offset and metadata by topic and partition.
     pub offsets: BTreeMap<(StrBytes, i32), (Offset, StrBytes)>,
 }
@@ -46,7 +48,9 @@ pub struct GroupOffsets {
 #[derive(Default)]
 pub struct AllOffsets {
     pub groups: BTreeMap<StrBytes, GroupOffsets>,
-    /// Why groups may be missing.
+    /// Listed groups that this client may not describe.
+    pub denied: BTreeSet<StrBytes>,
+    /// Why other groups may be missing.
     pub error: Option<ClientError>,
 }
 
@@ -74,6 +78,7 @@ impl Client {
             match answer {
                 Ok(some) => {
                     all.groups.extend(some.groups);
+                    all.denied.extend(some.denied);
                     all.error = all.error.or(some.error);
                 }
                 Err(error) => all.error = Some(error),
@@ -138,28 +143,45 @@ impl Client {
         for some in stateless.chunks(GROUPS_PER_REQUEST) {
             read_states(&connection, some, &mut all).await?;
         }
-        let version = connection.version_at_most::<OffsetFetchRequest>(NAMES)?;
-        let at_once = if version >= GROUPS {
-            GROUPS_PER_REQUEST
-        } else {
-            1
-        };
-        for some in others.chunks(at_once) {
-            read_offsets(&connection, version, some, &mut all).await?;
+        read_offsets(&connection, &others, true, &mut all).await?;
+        // A busy application may always have an open transaction.
+        others.retain(|name| {
+            all.groups
+                .get(name)
+                .is_some_and(|it| !it.unstable.is_empty())
+        });
+        read_offsets(&connection, &others, false, &mut all).await?;
+        for some in shares.chunks(REQUESTS_AT_ONCE) {
+            self.read_shares(some, &mut all).await;
         }
-        for name in shares {
-            match self.share_offsets(&name).await {
+        Ok(all)
+    }
+
+    async fn read_shares(&self, groups: &[StrBytes], all: &mut AllOffsets) {
+        let answers = join_all(groups.iter().map(|name| self.share_offsets(name))).await;
+        for (name, answer) in groups.iter().zip(answers) {
+            match answer {
                 Ok(read) => {
                     let starts = read.starts.into_iter().map(|(at, start)| {
                         let topic = StrBytes::from(at.topic.to_string());
                         ((topic, at.partition), (start.offset, StrBytes::new()))
                     });
-                    all.groups.entry(name).or_default().offsets = starts.collect();
+                    all.groups.entry(name.clone()).or_default().offsets = starts.collect();
                 }
-                Err(error) => all.fail(&name, error),
+                Err(error) => all.fail(name, error),
             }
         }
-        Ok(all)
+    }
+
+    /// Those that this client may not describe. Any broker says that, also for a group that does not exist.
+    pub(super) async fn denied_groups(
+        &self,
+        names: &[&str],
+    ) -> Result<BTreeSet<StrBytes>, ClientError> {
+        let names: Vec<StrBytes> = names.iter().map(|it| group_id(it).0).collect();
+        let mut all = AllOffsets::default();
+        read_offsets(&*self.any().await?, &names, false, &mut all).await?;
+        Ok(all.denied)
     }
 
     /// Commits for a link of this node's cluster. Returns the first error of a partition.
@@ -230,9 +252,33 @@ impl Client {
 impl AllOffsets {
     fn fail(&mut self, group: &StrBytes, error: ClientError) {
         self.groups.remove(group);
-        // The group was deleted a moment ago.
-        if error.code() != Some(ErrorCode::GroupIdNotFound) {
-            self.error = Some(error);
+        match error.code() {
+            // The group was deleted a moment ago.
+            Some(ErrorCode::GroupIdNotFound) => {}
+            Some(ErrorCode::GroupAuthorizationFailed) => drop(self.denied.insert(group.clone())),
+            _ => self.error = Some(error),
+        }
+    }
+
+    /// `first` is the only group of a response before Kafka 3.0.
+    fn take(&mut self, first: &StrBytes, response: OffsetFetchResponse) {
+        self.check(first, response.error_code);
+        for topic in response.topics {
+            for row in topic.partitions {
+                let offset = (row.committed_offset, row.metadata.unwrap_or_default());
+                let at = (topic.name.0.clone(), row.partition_index);
+                self.add(first, at, offset, row.error_code);
+            }
+        }
+        for group in response.groups {
+            self.check(&group.group_id.0, group.error_code);
+            for topic in group.topics {
+                for row in topic.partitions {
+                    let offset = (row.committed_offset, row.metadata.unwrap_or_default());
+                    let at = (topic.name.0.clone(), row.partition_index);
+                    self.add(&group.group_id.0, at, offset, row.error_code);
+                }
+            }
         }
     }
 
@@ -257,7 +303,7 @@ impl AllOffsets {
         };
         match code.err() {
             None if offset.0 >= 0 => drop(known.offsets.insert(at, offset)),
-            Some(ErrorCode::UnstableOffsetCommit) => known.is_unstable = true,
+            Some(ErrorCode::UnstableOffsetCommit) => drop(known.unstable.insert(at.0)),
             _ => {}
         }
     }
@@ -287,45 +333,41 @@ async fn read_states(
 
 async fn read_offsets(
     connection: &Connection,
-    version: i16,
     groups: &[StrBytes],
+    is_stable: bool,
     all: &mut AllOffsets,
 ) -> Result<(), ClientError> {
-    let request = OffsetFetchRequest::default().with_require_stable(version >= STABLE);
-    if version < GROUPS {
-        let group = &groups[0];
-        let request = request
-            .with_group_id(group.clone().into())
-            .with_topics(None);
-        let response = connection.send_version(&request, version).await?;
-        all.check(group, response.error_code);
-        for topic in response.topics {
-            for row in topic.partitions {
-                let offset = (row.committed_offset, row.metadata.unwrap_or_default());
-                all.add(
-                    group,
-                    (topic.name.0.clone(), row.partition_index),
-                    offset,
-                    row.error_code,
-                );
-            }
+    let version = connection.version_at_most::<OffsetFetchRequest>(NAMES)?;
+    let request = |named: &[StrBytes]| {
+        let request =
+            OffsetFetchRequest::default().with_require_stable(is_stable && version >= STABLE);
+        if version < GROUPS {
+            return request
+                .with_group_id(named[0].clone().into())
+                .with_topics(None);
         }
-        return Ok(());
-    }
-    let asked = groups.iter().map(|group| {
-        OffsetFetchRequestGroup::default()
-            .with_group_id(group.clone().into())
-            .with_topics(None)
-    });
-    let request = request.with_groups(asked.collect());
-    for group in connection.send_version(&request, version).await?.groups {
-        all.check(&group.group_id.0, group.error_code);
-        for topic in group.topics {
-            for row in topic.partitions {
-                let offset = (row.committed_offset, row.metadata.unwrap_or_default());
-                let at = (topic.name.0.clone(), row.partition_index);
-                all.add(&group.group_id.0, at, offset, row.error_code);
-            }
+        let asked = named.iter().map(|group| {
+            OffsetFetchRequestGroup::default()
+                .with_group_id(group.clone().into())
+                .with_topics(None)
+        });
+        request.with_groups(asked.collect())
+    };
+    let per_request = if version < GROUPS {
+        1
+    } else {
+        GROUPS_PER_REQUEST
+    };
+    for some in groups.chunks(per_request.max(REQUESTS_AT_ONCE)) {
+        let requests: Vec<OffsetFetchRequest> = some.chunks(per_request).map(request).collect();
+        let responses = try_join_all(
+            requests
+                .iter()
+                .map(|it| connection.send_version(it, version)),
+        )
+        .await?;
+        for (named, response) in some.chunks(per_request).zip(responses) {
+            all.take(&named[0], response);
         }
     }
     Ok(())

@@ -2,6 +2,8 @@
 
 pub mod batches;
 pub mod groups;
+pub mod inventory;
+pub mod selection;
 pub mod source;
 pub mod status;
 pub mod verify;

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use klamm_protocol::links::{DescribedLink, DescribedMirror, Note};
+use klamm_protocol::links::{DescribedLink, DescribedMirror, Note, note};
 
 #[derive(Serialize)]
 pub struct LinkStatus {
@@ -24,6 +24,7 @@ pub struct LinkStatus {
     pub is_first_copy_complete: bool,
     pub seconds_left: Option<i64>,
     pub groups: i32,
+    pub moved_groups: Option<i64>,
     pub offsets_age_seconds: Option<f64>,
     pub late_records: Option<i64>,
     pub topics: Vec<MirrorStatus>,
@@ -91,9 +92,14 @@ impl LinkStatus {
             lag: topics.iter().map(|it| it.lag).fold(0, i64::saturating_add),
             lag_seconds: topics.iter().map(|it| it.lag_seconds).fold(0.0, f64::max),
             stopped_partitions: topics.iter().map(|it| it.stopped_partitions).sum(),
-            is_first_copy_complete: topics.iter().all(|it| it.is_first_copy_complete),
+            is_first_copy_complete: topics.iter().all(|it| it.is_first_copy_complete)
+                && described
+                    .notes_of(&[note::TOPIC_NOT_COPIED, note::HIDDEN])
+                    .next()
+                    .is_none(),
             seconds_left: described.seconds_left,
             groups: described.groups,
+            moved_groups: described.moved_groups,
             offsets_age_seconds: described.offsets_age_ms.map(seconds),
             late_records: described.late_records,
             notes: described.notes.iter().map(NoteStatus::of).collect(),

@@ -1,22 +1,25 @@
 //! Compares a partition with its mirror, as an ordinary client of both clusters.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use twox_hash::XxHash3_128;
 
-use super::batches::PartitionReader;
+use super::batches::{Likeness, PartitionReader, likeness, may_be_packed_differently};
 use crate::consumer::fetch::{self, ConsumerOptions};
 use crate::offsets::IsolationLevel;
 use klamm_base::ids::Offset;
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::Batch;
-use klamm_protocol::record::owned::Record;
+use klamm_protocol::record::owned::{self, Record};
 
 const FETCH_BYTES: i32 = 4 << 20;
+/// About how much of a log's end must be equal before it is adopted.
+const TAIL_BYTES: i32 = 64 << 10;
+const UNPACKED_BYTES: usize = 64 << 20;
 /// A partition with more keys is read several times, each time for a part of them.
 const MAX_KEYS: usize = 1 << 21;
 
@@ -54,17 +57,34 @@ pub fn compare<'a>(
 struct Batches<'a> {
     reader: PartitionReader<'a>,
     position: Offset,
+    fetch_bytes: i32,
     fetched: Bytes,
+    last: Bytes,
 }
 
 impl<'a> Batches<'a> {
-    fn new(reader: PartitionReader<'a>, position: Offset) -> Self {
-        let fetched = Bytes::new();
+    fn new(reader: PartitionReader<'a>, position: Offset, fetch_bytes: i32) -> Self {
         Self {
             reader,
             position,
-            fetched,
+            fetch_bytes,
+            fetched: Bytes::new(),
+            last: Bytes::new(),
         }
+    }
+
+    /// The records of the last batch; `None` if they cannot be read.
+    fn records(&self) -> Option<Vec<Record>> {
+        let batch = owned::decode(&self.last, UNPACKED_BYTES).next()?.ok()?;
+        batch.records().map(Result::ok).collect()
+    }
+
+    async fn headers(mut self, end: Offset) -> Result<BTreeMap<Offset, BatchHeader>, ClientError> {
+        let mut all = BTreeMap::new();
+        while let Some(header) = self.next(end).await? {
+            all.insert(header.base_offset, header);
+        }
+        Ok(all)
     }
 
     /// The header of the next batch below `end`, after a check of its checksum.
@@ -78,16 +98,18 @@ impl<'a> Batches<'a> {
                     .verify_checksum()
                     .map_err(|it| unreadable(it.to_string()))?;
                 let header = batch.header;
-                self.fetched = self.fetched.slice(header.size()..);
+                self.last = self.fetched.split_to(header.size());
                 self.position = header.next_offset();
                 return Ok(Some(header).filter(|it| it.base_offset < end));
             }
             if std::mem::replace(&mut is_fresh, true) {
                 return Err(unreadable("the leader returns no batch".into()));
             }
-            let data =
-                self.reader
-                    .read(self.position, FETCH_BYTES, IsolationLevel::ReadUncommitted);
+            let data = self.reader.read(
+                self.position,
+                self.fetch_bytes,
+                IsolationLevel::ReadUncommitted,
+            );
             self.fetched = data.await?.records.unwrap_or_default();
         }
         Ok(None)
@@ -100,12 +122,19 @@ async fn compare_batches(
     range: Range,
 ) -> Result<Comparison, ClientError> {
     let (mut source, mut mirror) = (
-        Batches::new(source, range.start),
-        Batches::new(mirror, range.start),
+        Batches::new(source, range.start, FETCH_BYTES),
+        Batches::new(mirror, range.start, FETCH_BYTES),
     );
     let mut comparison = Comparison::default();
     while comparison.difference.is_none() {
         let (theirs, ours) = tokio::try_join!(source.next(range.end), mirror.next(range.end))?;
+        let has_same_records = ours.zip(theirs).is_some_and(|(own, their)| {
+            own.crc != their.crc
+                && may_be_packed_differently(&own, &their)
+                && source
+                    .records()
+                    .is_some_and(|it| Some(it) == mirror.records())
+        });
         let [theirs, ours] = [theirs, ours].map(|it| {
             Some(BatchHeader {
                 leader_epoch: 0,
@@ -118,10 +147,42 @@ async fn compare_batches(
             .map(|it| it.base_offset);
         let Some(offset) = offsets.min() else { break };
         comparison.batches += 1;
-        comparison.difference =
-            (theirs != ours).then(|| format!("the batches at offset {offset} differ"));
+        comparison.difference = (theirs != ours && !has_same_records)
+            .then(|| format!("the batches at offset {offset} differ"));
     }
     Ok(comparison)
+}
+
+/// Compares the batches before `range.end`. Unless they prove that `own` is a beginning of the source, it returns an
+/// offset and what was found there. The last batch alone could be a retry that has reached both clusters.
+pub async fn compare_tails(
+    source: PartitionReader<'_>,
+    mut own: PartitionReader<'_>,
+    range: Range,
+) -> Result<Option<(Offset, Likeness)>, ClientError> {
+    assert!(range.start < range.end, "both sides have the last offset");
+    let Some(last) = own.batch_at(range.end - 1).await? else {
+        return Ok(Some((range.end - 1, Likeness::Compacted)));
+    };
+    let batches = (i64::from(TAIL_BYTES) / last.size() as i64).max(1);
+    let start = range
+        .start
+        .max(last.base_offset - batches * i64::from(last.record_count.max(1)));
+    let [source, own] =
+        [source, own].map(|it| Batches::new(it, start, 2 * TAIL_BYTES).headers(range.end));
+    let (theirs, ours) = tokio::try_join!(source, own)?;
+    let likeness_at = |offset: &Offset| match ours.get(offset).zip(theirs.get(offset)) {
+        Some((own, their)) => likeness(own, their, range.is_compacted),
+        None if range.is_compacted => Likeness::Compacted,
+        None => Likeness::Different,
+    };
+    let differing = ours
+        .keys()
+        .chain(theirs.keys())
+        .filter(|it| likeness_at(it) == Likeness::Different)
+        .min();
+    let offset = differing.unwrap_or(&last.base_offset);
+    Ok(Some((*offset, likeness_at(offset))).filter(|(_, found)| *found != Likeness::Equal))
 }
 
 /// The last records of the keys whose hashes have the remainder `part`.

@@ -194,16 +194,20 @@ impl Registry {
         optional(self.change(Method::DELETE, &target, Bytes::new()).await).map(drop)
     }
 
-    async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T> {
+    pub(super) async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T> {
         self.call(Method::GET, target, Bytes::new()).await
     }
 
-    async fn post<T: DeserializeOwned>(&self, target: &str, body: &impl Serialize) -> Result<T> {
+    pub(super) async fn post<T: DeserializeOwned>(
+        &self,
+        target: &str,
+        body: &impl Serialize,
+    ) -> Result<T> {
         let body = serde_json::to_vec(body).expect("it has only texts and numbers");
         self.call(Method::POST, target, body.into()).await
     }
 
-    async fn change(&self, method: Method, target: &str, body: Bytes) -> Result<()> {
+    pub(super) async fn change(&self, method: Method, target: &str, body: Bytes) -> Result<()> {
         let answer: Result<IgnoredAny> = self.call(method, target, body).await;
         answer.map(drop)
     }
@@ -229,7 +233,7 @@ impl Registry {
     }
 }
 
-fn optional<T>(answer: Result<T>) -> Result<Option<T>> {
+pub(super) fn optional<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
         Err(error) if error.is_not_found() => Ok(None),
         answer => answer.map(Some),
@@ -244,11 +248,11 @@ fn if_shown<T>(answer: Result<T>) -> Result<Option<T>> {
     }
 }
 
-fn encoded(subject: &str) -> PercentEncode<'_> {
+pub(super) fn encoded(subject: &str) -> PercentEncode<'_> {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
     utf8_percent_encode(subject, RESERVED)
 }
 
-fn config_path(subject: Option<&str>) -> String {
+pub(super) fn config_path(subject: Option<&str>) -> String {
     subject.map_or("/config".into(), |it| format!("/config/{}", encoded(it)))
 }

@@ -1,6 +1,7 @@
 //! A client of a schema registry over HTTP. It works with klamm's registry and with Confluent's.
 
 mod calls;
+mod copy;
 mod error;
 mod exchange;
 mod failover;
@@ -9,6 +10,7 @@ mod references;
 mod server;
 mod stored;
 
+pub use copy::{Contents, Copied};
 pub use error::RegistryError;
 pub use failover::Registry;
 pub use klamm_schema::framing::Part;

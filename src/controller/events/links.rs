@@ -53,6 +53,14 @@ pub fn mirror_message(mirror: &MirrorTopic, before: Option<&Arc<MirrorTopic>>) -
                 "Link {link} has stopped partitions, because the source has lost or compacted records."
             )
         }
+        _ if before
+            .is_some_and(|it| !it.is_promoted() && it.purged_to_ms != mirror.purged_to_ms) =>
+        {
+            format!("The source of link {link} keeps tombstones for longer than before.")
+        }
+        MirrorState::Mirroring if before.is_none() && !mirror.replaced.is_empty() => {
+            format!("Link {link} copies the topic again. Its former records are set aside.")
+        }
         MirrorState::Mirroring if before.is_some_and(|it| !it.is_promoted()) => {
             format!("The promotion was cancelled, and link {link} copies the topic again.")
         }

@@ -2,7 +2,6 @@
 //!
 //! Invariant: a topic and its MirrorTopic record are in one batch, so no client can write to it first.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -15,7 +14,7 @@ use crate::topics::create_topics::{NewNames, check_name};
 use crate::{Controller, overrides};
 use klamm_base::ApiError;
 use klamm_base::config::copied_keys::is_copied;
-use klamm_base::config::{Overrides, Resource, alter};
+use klamm_base::config::{Overrides, Resource, TopicConfig, alter};
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::links::{MirrorState, MirrorTopic};
 use klamm_base::metadata::{ConfigResource, MetadataImage, MetadataRecord, TopicImage};
@@ -53,12 +52,12 @@ impl Controller {
                     began_ms: now,
                     state,
                     ends: asked.ends.clone(),
-                    stops: BTreeMap::new(),
+                    ..MirrorTopic::default()
                 };
                 check_name(draft, &mut names, &asked.name)
-                    .and_then(|()| self.create_mirror(draft, asked, mirror))
+                    .and_then(|()| self.create_mirror(draft, asked, mirror, None))
             } else {
-                self.change_mirror(draft, &request.name, asked)
+                self.change_mirror(draft, &request.name, asked, now)
             };
             match changes {
                 Ok(changes) => records.extend(changes),
@@ -68,11 +67,58 @@ impl Controller {
         Ok(records)
     }
 
+    /// The leaders compare the last batches again, so a record that was written after the sender's check stops
+    /// its partition.
+    pub(super) fn adopt(
+        &self,
+        draft: &MetadataImage,
+        topic: &TopicImage,
+        asked: &MirrorChange,
+        mirror: MirrorTopic,
+    ) -> Records {
+        // The first fetch must already judge gaps by the source's `delete.retention.ms`.
+        let mut records = self.copy_configs(draft, topic, asked)?;
+        records.push(MetadataRecord::MirrorTopic {
+            topic_id: topic.id,
+            mirror: Arc::new(mirror),
+        });
+        Ok(records)
+    }
+
+    /// The nodes set the records of the former topic aside, and keep the offsets of its groups.
+    pub(super) fn replace(
+        &mut self,
+        draft: &MetadataImage,
+        former: &TopicImage,
+        asked: &MirrorChange,
+        mut mirror: MirrorTopic,
+    ) -> Records {
+        if draft.klamm_version() < 3 {
+            return Err(invalid(
+                "It can be copied again when all nodes of the cluster are upgraded and have run."
+                    .into(),
+            ));
+        }
+        if !self.config.log.delete_topic_enable {
+            return Err(invalid(
+                "A new copy deletes the topic here, and delete.topic.enable is false.".into(),
+            ));
+        }
+        mirror.replaced.push(former.id);
+        let mut records = vec![MetadataRecord::RemoveTopic {
+            topic_id: former.id,
+        }];
+        records.extend(self.create_mirror(draft, asked, mirror, Some(former))?);
+        Ok(records)
+    }
+
+    /// It gets the number of replicas of the `former` topic, and the configs that are not copied.
     fn create_mirror(
         &mut self,
         draft: &MetadataImage,
         asked: &MirrorChange,
         mirror: MirrorTopic,
+        former: Option<&TopicImage>,
     ) -> Records {
         check_partitions(asked)?;
         let mut values = copied_values(asked).unwrap_or_default();
@@ -80,6 +126,14 @@ impl Controller {
             let own = SCHEMAS_CONFIGS.iter().filter(|(key, _)| !is_copied(key));
             values.extend(own.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
         }
+        values.extend(
+            former
+                .into_iter()
+                .flat_map(|it| configs_of(draft, it))
+                .filter(|(key, _)| !is_copied(key)),
+        );
+        let replicas = former.and_then(|it| it.partition(0));
+        let replicas = replicas.map_or(-1, |it| (it.replicas.len() - it.removing().len()) as i16);
         let configs = values.into_iter().map(|(key, value)| {
             CreatableTopicConfig::default()
                 .with_name(key.into())
@@ -88,7 +142,7 @@ impl Controller {
         let topic = CreatableTopic::default()
             .with_name(StrBytes::from(asked.name.clone()).into())
             .with_num_partitions(asked.partitions)
-            .with_replication_factor(-1)
+            .with_replication_factor(replicas)
             .with_configs(configs.collect());
         let mut records = Vec::new();
         let created = self.create_topic(draft, &topic, &mut records, None)?;
@@ -104,6 +158,7 @@ impl Controller {
         draft: &MetadataImage,
         link: &str,
         asked: &MirrorChange,
+        now: TimestampMs,
     ) -> Records {
         check_partitions(asked)?;
         let topic = draft.topic_by_id(asked.topic_id);
@@ -124,10 +179,41 @@ impl Controller {
             records = self.grow(draft, &more, MAX_RECORDS_PER_USER_OP)?;
         }
         records.extend(self.copy_configs(draft, topic, asked)?);
+        records.extend(self.note_purged(draft, topic, asked, now));
         Ok(records)
     }
 
-    pub(super) fn copy_configs(
+    /// Keeping tombstones for longer does not bring back those that the source has removed.
+    fn note_purged(
+        &self,
+        draft: &MetadataImage,
+        topic: &TopicImage,
+        asked: &MirrorChange,
+        now: TimestampMs,
+    ) -> Option<MetadataRecord> {
+        let [before, after] = [configs_of(draft, topic), copied_values(asked)?].map(|values| {
+            let config = TopicConfig::resolve(&self.settings, &values);
+            if config.cleanup_compact {
+                config.delete_retention_ms
+            } else {
+                i64::MAX
+            }
+        });
+        let known = draft
+            .links()
+            .mirror(topic.id)
+            .filter(|_| before < after && draft.klamm_version() >= 3)?;
+        let mirror = MirrorTopic {
+            purged_to_ms: known.purged_to_ms.max(now.saturating_sub(before)),
+            ..MirrorTopic::clone(known)
+        };
+        (mirror != **known).then(|| MetadataRecord::MirrorTopic {
+            topic_id: topic.id,
+            mirror: Arc::new(mirror),
+        })
+    }
+
+    fn copy_configs(
         &self,
         draft: &MetadataImage,
         topic: &TopicImage,
@@ -137,7 +223,7 @@ impl Controller {
             return Ok(Vec::new());
         };
         let resource = ConfigResource::topic(topic.name.clone());
-        let current = overrides(draft.configs_of(&resource));
+        let current = configs_of(draft, topic);
         values.extend(
             current
                 .clone()
@@ -157,6 +243,10 @@ impl Controller {
         });
         Ok(records.collect())
     }
+}
+
+fn configs_of(draft: &MetadataImage, topic: &TopicImage) -> Overrides {
+    overrides(draft.configs_of(&ConfigResource::topic(topic.name.clone())))
 }
 
 fn check_partitions(asked: &MirrorChange) -> Result<(), ApiError> {

@@ -6,7 +6,6 @@ mod promotion;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::Controller;
@@ -15,7 +14,7 @@ use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::links::{Link, MirrorState, MirrorTopic, StoredStop};
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
 use klamm_base::{ApiError, ErrorCode};
-use klamm_protocol::links::{Action, ChangeLinksRequest, ChangeLinksResponse, MirrorChange};
+use klamm_protocol::links::{Action, ChangeLinksRequest, ChangeLinksResponse};
 
 /// Each link has connections and tasks on every node.
 const MAX_LINKS: usize = 32;
@@ -36,7 +35,11 @@ impl Controller {
         let action = Action::from_code(request.action).ok_or(ErrorCode::InvalidRequest)?;
         let mut response = ChangeLinksResponse::default();
         let mut records = match action {
-            Action::Create => self.create_link(draft, request)?,
+            Action::Create => self.create_link(draft, request, now)?,
+            Action::Recopy => {
+                same_link(draft, request)?;
+                self.take_topics(draft, request, now)?
+            }
             Action::Alter => alter(draft, request)?,
             Action::Delete => delete(draft, &request.name)?,
             Action::Follow => self.follow_source(draft, request, now, &mut response.notes)?,
@@ -54,21 +57,60 @@ impl Controller {
         Ok(Decision::atomic(records, response))
     }
 
-    fn create_link(&mut self, draft: &MetadataImage, request: &ChangeLinksRequest) -> Records {
+    fn create_link(
+        &mut self,
+        draft: &MetadataImage,
+        request: &ChangeLinksRequest,
+        now: TimestampMs,
+    ) -> Records {
         check_new_link(draft, &request.name)?;
         let link = request.link.clone().ok_or(ErrorCode::InvalidRequest)?;
         let mut records = self.separate_producer_ids(draft);
         records.push(link_record(&request.name, link));
+        records.extend(self.take_topics(draft, request, now)?);
+        Ok(records)
+    }
+
+    /// Adopts existing topics, or replaces them.
+    fn take_topics(
+        &mut self,
+        draft: &MetadataImage,
+        request: &ChangeLinksRequest,
+        now: TimestampMs,
+    ) -> Records {
+        let mut records = Vec::new();
         for asked in &request.topics {
+            let is_free = |it: &Arc<MirrorTopic>| {
+                *it.link == request.name && it.state == MirrorState::Mirroring
+            };
             let topic = draft
                 .topic_by_id(asked.topic_id)
-                .filter(|it| draft.active_mirror(&it.name).is_none())
+                .filter(|it| {
+                    draft.active_mirror(&it.name).is_none_or(is_free)
+                        && !draft.is_being_restored(it.id)
+                })
                 .ok_or_else(|| changed_meanwhile(&asked.name))?;
-            // The first fetch must already judge gaps by the source's `delete.retention.ms`.
-            let configs = self.copy_configs(draft, topic, asked);
-            records
-                .extend(configs.map_err(|why| invalid(follow::refusal(&asked.name, &why).text))?);
-            records.push(adopt(&request.name, asked));
+            let mirror = MirrorTopic {
+                link: request.name.as_str().into(),
+                source_id: asked.source_id,
+                ends: asked.ends.clone(),
+                replaced: draft.links().replaced_by(topic.id).to_vec(),
+                ..MirrorTopic::default()
+            };
+            let taken = if asked.is_recopied {
+                self.replace(
+                    draft,
+                    topic,
+                    asked,
+                    MirrorTopic {
+                        began_ms: now,
+                        ..mirror
+                    },
+                )
+            } else {
+                self.adopt(draft, topic, asked, mirror)
+            };
+            records.extend(taken.map_err(|why| invalid(follow::refusal(&asked.name, &why).text))?);
         }
         Ok(records)
     }
@@ -142,23 +184,6 @@ fn delete(draft: &MetadataImage, name: &str) -> Records {
     }
     let (name, link) = (name.into(), None);
     Ok(vec![MetadataRecord::Link { name, link }])
-}
-
-/// The leaders compare the last batches again, so a record that was written after the sender's check stops
-/// its partition.
-fn adopt(link: &str, asked: &MirrorChange) -> MetadataRecord {
-    let mirror = MirrorTopic {
-        link: link.into(),
-        source_id: asked.source_id,
-        began_ms: 0,
-        state: MirrorState::Mirroring,
-        ends: asked.ends.clone(),
-        stops: BTreeMap::new(),
-    };
-    MetadataRecord::MirrorTopic {
-        topic_id: asked.topic_id,
-        mirror: Arc::new(mirror),
-    }
 }
 
 fn store_stops(draft: &MetadataImage, request: &ChangeLinksRequest) -> Vec<MetadataRecord> {

@@ -1,12 +1,12 @@
 //! The steps of a promotion. Each changes all its topics in one batch, or none.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::{Records, changed_meanwhile, invalid, link_record, same_link};
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::links::{Link, MirrorState, MirrorTopic};
-use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_base::metadata::{MetadataImage, MetadataRecord, PartitionChange};
 use klamm_protocol::links::{ChangeLinksRequest, MirrorChange};
 
 pub(super) fn begin(
@@ -20,7 +20,8 @@ pub(super) fn begin(
             "Link {name} is paused, so it cannot copy the last records. Run `klamm link alter {name} --resume` first."
         )));
     }
-    if overlaps_another(draft, request) {
+    let left_out: HashSet<TopicId> = request.left_out.iter().copied().collect();
+    if overlaps_another(draft, request, &left_out) {
         return Err(invalid(format!(
             "Link {name} is promoting other topics. Wait for that, or run `klamm link promote {name} --cancel`."
         )));
@@ -29,8 +30,8 @@ pub(super) fn begin(
         since_ms: now,
         quiet_ms: request.quiet_ms,
     };
-    change_all(draft, request, true, |mirror, _| {
-        (!mirror.is_promoted()).then(|| MirrorTopic {
+    change_all(draft, request, true, |mirror, asked| {
+        (!mirror.is_promoted() && !left_out.contains(&asked.topic_id)).then(|| MirrorTopic {
             state,
             ..mirror.clone()
         })
@@ -38,17 +39,21 @@ pub(super) fn begin(
 }
 
 /// All promoting topics of a link are completed or cancelled together, so a request may only repeat them.
-fn overlaps_another(draft: &MetadataImage, request: &ChangeLinksRequest) -> bool {
+fn overlaps_another(
+    draft: &MetadataImage,
+    request: &ChangeLinksRequest,
+    left_out: &HashSet<TopicId>,
+) -> bool {
     let asked: HashSet<TopicId> = request.topics.iter().map(|it| it.topic_id).collect();
     let mirrors = || {
         draft
             .topics_of_link(&request.name)
             .filter(|(_, it)| !it.is_promoted())
     };
+    let is_asked = |id| (request.is_whole && !left_out.contains(id)) || asked.contains(id);
     let is_promoting = |it: &MirrorTopic| it.state != MirrorState::Mirroring;
     mirrors().any(|(_, it)| is_promoting(it))
-        && mirrors()
-            .any(|(topic, it)| is_promoting(it) != (request.is_whole || asked.contains(&topic.id)))
+        && mirrors().any(|(topic, it)| is_promoting(it) != is_asked(&topic.id))
 }
 
 pub(super) fn cancel(draft: &MetadataImage, request: &ChangeLinksRequest) -> Records {
@@ -74,9 +79,16 @@ pub(super) fn cancel(draft: &MetadataImage, request: &ChangeLinksRequest) -> Rec
 }
 
 pub(super) fn force(draft: &MetadataImage, request: &ChangeLinksRequest) -> Records {
-    change_all(draft, request, true, |mirror, _| {
+    let told = request.topics.iter().filter(|_| draft.klamm_version() >= 3);
+    let ends: HashMap<TopicId, &[i64]> = told.map(|it| (it.topic_id, &it.ends[..])).collect();
+    change_all(draft, request, true, |mirror, asked| {
         (!mirror.is_promoted()).then(|| MirrorTopic {
             state: MirrorState::Promoted,
+            forced_ends: ends
+                .get(&asked.topic_id)
+                .copied()
+                .unwrap_or_default()
+                .to_vec(),
             ends: Vec::new(),
             ..mirror.clone()
         })
@@ -95,12 +107,46 @@ pub(super) fn complete(draft: &MetadataImage, request: &ChangeLinksRequest) -> R
             return Err(changed_meanwhile(&asked.name));
         }
     }
-    change_all(draft, request, true, |mirror, asked| {
+    let mut records = change_all(draft, request, true, |mirror, asked| {
         Some(MirrorTopic {
             state: MirrorState::Promoted,
             ends: asked.ends.clone(),
             ..mirror.clone()
         })
+    })?;
+    records.extend(
+        request
+            .topics
+            .iter()
+            .flat_map(|asked| last_deletions(draft, asked)),
+    );
+    Ok(records)
+}
+
+/// The deletions that have waited for the offsets of groups.
+fn last_deletions(
+    draft: &MetadataImage,
+    asked: &MirrorChange,
+) -> impl Iterator<Item = MetadataRecord> {
+    let partitions = draft
+        .topic_by_id(asked.topic_id)
+        .into_iter()
+        .flat_map(|it| it.iter());
+    let starts = asked
+        .starts
+        .iter()
+        .zip(&asked.ends)
+        .map(|(start, end)| *start.min(end));
+    let later = partitions
+        .zip(starts)
+        .filter(|((_, it), start)| *start > it.deleted_before);
+    later.map(|((partition, _), start)| {
+        MetadataRecord::PartitionChange(Box::new(PartitionChange {
+            topic_id: asked.topic_id,
+            partition,
+            deleted_before: Some(start),
+            ..PartitionChange::default()
+        }))
     })
 }
 

@@ -6,6 +6,7 @@ use kafka_protocol::messages::alter_partition_request::{PartitionData, TopicData
 use super::*;
 use crate::testing::World;
 use klamm_base::metadata::snapshot::{self, SnapshotHeader, SnapshotLoader};
+use klamm_protocol::links::MirrorChange;
 use klamm_protocol::links::SOURCE_START;
 use klamm_protocol::repair::tag_offset;
 

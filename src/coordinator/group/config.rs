@@ -1,9 +1,12 @@
 //! The settings of the broker that the group coordinator uses.
 
+use std::collections::HashSet;
+
 use klamm_base::config::def::group::{GroupCoordinatorConfig, MigrationPolicy};
 use klamm_base::config::def::share::ShareConfig;
 use klamm_base::config::def::streams::StreamsConfig;
 use klamm_base::config::{BrokerConfig, Settings};
+use klamm_base::ids::TopicId;
 
 /// The session timeouts apply only to the first session after a shard has moved. Heartbeats bring
 /// the session timeout of their group.
@@ -15,6 +18,8 @@ pub struct GroupConfig {
     /// Most bytes of metadata that a member may store: `message.max.bytes`, because a group is
     /// stored in one record. Kafka notices an oversized group only when it writes that record.
     pub member_metadata_max: usize,
+    /// The former ids of topics that a link has copied again. Their offsets still count.
+    pub replaced_topics: HashSet<TopicId>,
 }
 
 impl GroupConfig {
@@ -24,6 +29,7 @@ impl GroupConfig {
             share: config.share.clone(),
             streams: config.streams.clone(),
             member_metadata_max: config.log.message_max_bytes.max(0) as usize,
+            replaced_topics: HashSet::new(),
         }
     }
 

@@ -10,14 +10,18 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::cursor::{Answer, Circumstances, Step};
+use super::lookups::report_skip;
 use super::session::{Member, Session};
 use super::trouble::Stop;
-use super::{Copier, Key};
+use super::{Copier, Key, Led, LedLog};
 use crate::Links;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{BrokerId, TimestampMs};
+use klamm_base::ids::{BrokerId, Offset, TimestampMs};
+use klamm_base::tasks::workers::step_aside;
 use klamm_base::time::{Mono, millis};
 use klamm_network::connection::{Address, ClientError, Connection, kafka_name};
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::legacy;
 use klamm_replica::partition::MirrorError;
 
 /// The first version with leader epochs (Kafka 2.1). Without them, a deposed leader could answer.
@@ -47,9 +51,11 @@ pub(super) struct SourceBroker {
     /// When the request that is under way was sent, or was last found slow.
     busy_since: Option<Mono>,
     /// When the last response arrived.
-    pub(super) heard_ms: Option<TimestampMs>,
+    heard_at: Option<Mono>,
     /// When its request was sent. A response can be delayed, so it proves nothing about a later time.
     asked_ms: Option<TimestampMs>,
+    /// Since then, a quota has emptied all responses.
+    throttled_since: Option<Mono>,
     links: Arc<Links>,
 }
 
@@ -69,6 +75,33 @@ impl SourceBroker {
 }
 
 impl Copier {
+    /// When the source has last answered a fetch of this partition's session.
+    pub(super) fn heard_at(&self, led: &Led) -> Option<Mono> {
+        self.brokers.get(&led.source?)?.heard_at
+    }
+
+    pub(super) fn throttled_since(&self, led: &Led) -> Option<Mono> {
+        self.brokers.get(&led.source?)?.throttled_since
+    }
+
+    /// For an end of the source from ListOffsets.
+    pub(super) fn take_listed(&mut self, key: Key, end: Offset, asked_ms: TimestampMs) {
+        let Some(led) = self.led.get_mut(&key) else {
+            return;
+        };
+        led.listed_end = Some(end);
+        let Some(log) = &mut led.log else { return };
+        let broker = led
+            .source
+            .and_then(|id| self.brokers.get(&id))
+            .filter(|it| !it.held.contains_key(&key));
+        if let Some(heard) = broker.and_then(|it| it.asked_ms) {
+            log.cursor.heard(heard);
+        }
+        log.cursor.source_end = log.cursor.source_end.max(Some(end));
+        log.cursor.heard(asked_ms);
+    }
+
     /// Keeps a partition that is in this session already.
     pub(super) fn join_session(
         &mut self,
@@ -114,7 +147,8 @@ impl Copier {
                 session: Session::new(),
                 held: HashMap::new(),
                 busy_since: None,
-                heard_ms: None,
+                heard_at: None,
+                throttled_since: None,
                 asked_ms: None,
                 links: self.links.clone(),
             }
@@ -206,7 +240,7 @@ impl Copier {
         let broker = self.brokers.get_mut(&id).expect("the caller has found it");
         broker.busy_since = Some(now);
         let key = broker.key;
-        let Some(connection) = broker.connection.clone() else {
+        let Some(connection) = broker.connection.clone().filter(|it| !it.expires_soon()) else {
             let (address, running) = (broker.address.clone(), self.running.clone());
             let opening =
                 async move { Connection::open(&address, running.client().options()).await };
@@ -290,7 +324,13 @@ impl Copier {
             return;
         }
         let now_ms = self.links.broker.record_time();
+        let is_throttled = response.throttle_time_ms > 0 && response.responses.is_empty();
         let (rows, heard_before) = (broker.session.rows(response), broker.asked_ms);
+        // Such a response looks like that of an idle source.
+        broker.throttled_since = is_throttled.then(|| broker.throttled_since.unwrap_or(asked_at));
+        if is_throttled {
+            return;
+        }
         let bytes = rows
             .iter()
             .filter_map(|(_, row)| row.records.as_ref())
@@ -311,7 +351,8 @@ impl Copier {
             }
         }
         if let Some(broker) = self.brokers.get_mut(&id) {
-            (broker.asked_ms, broker.heard_ms) = (Some(asked_ms), Some(now_ms));
+            broker.asked_ms = Some(asked_ms);
+            broker.heard_at = Some(self.links.broker.clock.mono());
         }
     }
 
@@ -338,18 +379,22 @@ impl Copier {
         let circumstances = Circumstances {
             tombstone_ms: config.cleanup_compact.then_some(config.delete_retention_ms),
             began_ms: led.mirror.began_ms,
+            purged_to_ms: led.mirror.purged_to_ms,
             now_ms,
             is_suspect: led.trouble.is_suspect()
                 || (1..=led.earlier_stop.diverged_at).contains(&log.cursor.end),
             missed_tombstones: led.earlier_stop.missed_tombstones,
         };
-        let answer = Answer {
-            records: row.records.unwrap_or_default(),
-            high_watermark: row.high_watermark,
-            log_start: row.log_start_offset,
-        };
         let mut is_open = true;
-        match log.cursor.judge(&answer, circumstances) {
+        let mut step = log.judge(row, circumstances);
+        let mut skipped = None;
+        if let Ok(Step::SkipTo(start)) = step
+            && let Some(filling) = log.fill_gap(start, now_ms)
+        {
+            step = Ok(filling);
+            skipped = Some(log.cursor.end..start);
+        }
+        match step {
             Err(stop) => return self.stop(key, stop),
             Ok(Step::SkipTo(offset)) => {
                 self.leave_session(key);
@@ -371,10 +416,15 @@ impl Copier {
                     Ok(offsets) => offsets,
                     Err(error) => return self.append_failed(key, error),
                 };
-                topic.metrics().produced(
-                    (last.next_offset() - log.cursor.end) as u64,
-                    records.len() as u64,
-                );
+                match &skipped {
+                    Some(lost) => {
+                        report_skip(&self.links.broker, &self.running.name, &led.name, lost)
+                    }
+                    None => topic.metrics().produced(
+                        (last.next_offset() - log.cursor.end) as u64,
+                        records.len() as u64,
+                    ),
+                }
                 self.copied_bytes += records.len() as i64;
                 led.trouble.clear();
                 log.cursor.appended(last);
@@ -386,7 +436,6 @@ impl Copier {
             led.earlier_stop.diverged_at = 0;
         }
         log.cursor.heard(asked_ms);
-        log.follow_start();
         let broker = self.brokers.get_mut(&id).expect("the caller has found it");
         broker.session.move_to(&led.name, log.cursor.fetch_offset());
         if !is_open {
@@ -412,5 +461,31 @@ impl Copier {
             },
         );
         self.led.get_mut(&key).expect("the caller has found it").log = None;
+    }
+}
+
+impl LedLog {
+    fn judge(&mut self, row: PartitionData, circumstances: Circumstances) -> Result<Step, Stop> {
+        let mut records = row.records.unwrap_or_default();
+        if legacy::has_messages(&records) {
+            records = step_aside(|| legacy::convert(&records)).map_err(|error| Stop::Invalid {
+                offset: self.cursor.fetch_offset(),
+                reason: error.to_string(),
+            })?;
+        }
+        let answer = Answer {
+            records,
+            high_watermark: row.high_watermark,
+            log_start: row.log_start_offset,
+        };
+        self.cursor.judge(&answer, circumstances)
+    }
+
+    /// A log that begins again would lose the records whose [deletion waits](super::deletions).
+    fn fill_gap(&self, source_start: Offset, now_ms: TimestampMs) -> Option<Step> {
+        let filling = self.partition.batches_for_gap(source_start, now_ms)?;
+        let last = batches(&filling).last()?.ok()?.header;
+        assert_eq!(last.next_offset(), source_start, "the gap is filled");
+        Some(Step::Append(filling, last))
     }
 }

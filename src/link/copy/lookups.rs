@@ -120,7 +120,7 @@ impl Copier {
         Mono::MAX
     }
 
-    fn names(&self, keys: Vec<Key>) -> Vec<(Key, TopicPartition)> {
+    pub(super) fn names(&self, keys: Vec<Key>) -> Vec<(Key, TopicPartition)> {
         let named = keys
             .into_iter()
             .filter_map(|key| Some((key, self.led.get(&key)?.name.clone())));
@@ -330,12 +330,13 @@ fn load(broker: &Broker, topic: TopicId, number: i32) -> Result<LedLog, MirrorEr
         partition,
         led_since: offsets.led_since,
         start: offsets.log_start,
+        next_start: None,
         cursor: Cursor::new(offsets.log_end, last),
         window: Window::default(),
     })
 }
 
-fn report_skip(
+pub(super) fn report_skip(
     broker: &Broker,
     link: &Arc<str>,
     partition: &TopicPartition,

@@ -11,6 +11,7 @@
 //! [`Key`], so the results of earlier requests do not find it.
 
 mod cursor;
+mod deletions;
 mod fetching;
 mod lookups;
 mod pace;
@@ -18,6 +19,7 @@ mod report;
 mod session;
 mod stops;
 mod trouble;
+mod writers;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -26,7 +28,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use self::cursor::Cursor;
 pub(crate) use self::fetching::OLDEST_FETCH;
@@ -35,6 +37,7 @@ use self::lookups::Lookups;
 use self::pace::{Forecast, Pace, Window};
 pub(crate) use self::report::CopyReport;
 use self::trouble::{Stop, Trouble};
+pub(crate) use self::writers::Writer;
 use crate::{Links, Running};
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset, TimestampMs, TopicId, TopicPartition};
 use klamm_base::metadata::links::{MirrorTopic, StoredStop};
@@ -59,6 +62,8 @@ struct Led {
     log: Option<LedLog>,
     /// The broker of the source in whose session it is, or waits to be.
     source: Option<BrokerId>,
+    /// The source's end, for the time without a log.
+    listed_end: Option<Offset>,
     trouble: Trouble,
     /// What this leader and earlier ones have found. An equal batch ends a divergence.
     earlier_stop: StoredStop,
@@ -71,8 +76,15 @@ struct LedLog {
     led_since: LeaderEpoch,
     /// All records below this offset are deleted.
     start: Offset,
+    /// A later start of the source, and when it was seen. See [`deletions`].
+    next_start: Option<(Offset, Mono)>,
     cursor: Cursor,
     window: Window,
+}
+
+pub(crate) enum Question {
+    Report(oneshot::Sender<CopyReport>),
+    Write(Writer),
 }
 
 /// What the task does with the result of a request.
@@ -97,11 +109,15 @@ struct Copier {
     measured: usize,
     copied_bytes: i64,
     is_storing_stops: bool,
+    is_asking_for_commits: bool,
+    /// When to list the source's ends again.
+    next_listing: Mono,
+    writers: Vec<Writer>,
 }
 
 pub(crate) async fn run(links: Arc<Links>, running: Arc<Running>) {
-    let (reports, mut asked) = mpsc::channel(16);
-    *running.reports.lock() = Some(reports);
+    let (questions, mut asked) = mpsc::channel(16);
+    *running.questions.lock() = Some(questions);
     let broker = links.broker.clone();
     let mut copier = Copier {
         links,
@@ -119,6 +135,9 @@ pub(crate) async fn run(links: Arc<Links>, running: Arc<Running>) {
         measured: 0,
         copied_bytes: 0,
         is_storing_stops: false,
+        is_asking_for_commits: false,
+        next_listing: Mono::ZERO,
+        writers: Vec::new(),
     };
     let newer_than = |seen: Offset| {
         let broker = &broker;
@@ -137,14 +156,20 @@ pub(crate) async fn run(links: Arc<Links>, running: Arc<Running>) {
             copier.tick(now);
             next_tick = now + TICK;
         }
-        let wake_at = copier.start_requests(now).min(next_tick);
+        let wake_at = copier
+            .start_requests(now)
+            .min(copier.admit_writers(now))
+            .min(next_tick);
         tokio::select! {
             Some(continuation) = copier.requests.next() => continuation(&mut copier),
             image = &mut changed => {
                 copier.follow(&image);
                 changed = newer_than(image.offset());
             }
-            Some(reply) = asked.recv() => drop(reply.send(copier.report())),
+            Some(question) = asked.recv() => match question {
+                Question::Report(reply) => drop(reply.send(copier.report())),
+                Question::Write(writer) => copier.writers.push(writer),
+            },
             () = broker.clock.sleep_until(Some(wake_at)) => {}
         }
     }
@@ -211,6 +236,7 @@ impl Copier {
             mirror: mirror.clone(),
             log: None,
             source: None,
+            listed_end: None,
             trouble: Trouble::default(),
             earlier_stop: mirror.stop_of(number),
             since_ms: self.links.broker.record_time(),
@@ -282,16 +308,6 @@ impl Copier {
         let now = self.links.broker.clock.mono();
         if let Some(led) = self.led.get_mut(&key) {
             self.resting.insert((until(&mut led.trouble, now), key));
-        }
-    }
-}
-
-impl LedLog {
-    /// Deletes what the source has deleted.
-    fn follow_start(&mut self) {
-        let start = self.cursor.deletable();
-        if start > self.start && self.partition.follow_source_start(self.led_since, start) {
-            self.start = start;
         }
     }
 }

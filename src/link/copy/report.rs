@@ -1,16 +1,22 @@
 //! The regular look at all partitions of a link, and what the status learns from it.
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use tracing::{info, warn};
 
 use super::{Copier, Led};
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::time::Mono;
+use klamm_client::offsets::{IsolationLevel, OffsetSpec};
 use klamm_protocol::links::PartitionProgress;
 
 /// An idle source answers a fetch within this time, so a complete mirror has no lag until then.
-const QUIET_MS: i64 = 1_000;
+const QUIET: Duration = Duration::from_secs(1);
+const LISTING_INTERVAL: Duration = Duration::from_secs(1);
+/// Kafka measures a quota over eleven seconds.
+const STARVED: Duration = Duration::from_secs(12);
+const THROTTLED: &str = "the source throttles the link, and sends no records; raise the fetch quota of the link's user or client id there";
 
 #[derive(Default)]
 pub(crate) struct CopyReport {
@@ -25,16 +31,18 @@ pub(crate) struct CopyReport {
 impl Copier {
     pub(super) fn tick(&mut self, now: Mono) {
         self.check_brokers(now);
+        self.follow_deletions(now);
+        if self.next_listing <= now {
+            self.list_ends(now);
+        }
         let (mut lag, mut measured, mut stopped) = (0i64, 0, HashMap::new());
-        for led in self.led.values_mut() {
+        for led in self.led.values() {
             if led.trouble.is_stopped(now) {
                 stopped.insert(
                     (led.topic_id, led.name.partition),
                     (led.name.clone(), led.trouble.text()),
                 );
-            } else if let Some(log) = &mut led.log {
-                // The high watermark may have been below the source's start.
-                log.follow_start();
+            } else if let Some(log) = &led.log {
                 measured += usize::from(log.cursor.source_end.is_some());
                 lag = lag.saturating_add(
                     log.cursor
@@ -62,13 +70,70 @@ impl Copier {
         *known = stopped.into_keys().collect();
     }
 
+    /// Asks for the ends that no fetch tells: during a stop, a throttle, or a pause for the link's rate.
+    fn list_ends(&mut self, now: Mono) {
+        let is_unheard = |led: &Led| {
+            self.heard_at(led)
+                .map_or(led.trouble.has_stop_in_records(), |at| {
+                    now.since(at) > QUIET
+                })
+                || self.throttled_since(led).is_some()
+        };
+        let named = self.names(
+            self.led
+                .iter()
+                .filter(|(_, led)| is_unheard(led))
+                .map(|(key, _)| *key)
+                .collect(),
+        );
+        if named.is_empty() {
+            return;
+        }
+        self.next_listing = Mono::MAX;
+        let running = self.running.clone();
+        let asked_ms = self.links.broker.record_time();
+        let wanted = named
+            .iter()
+            .map(|(_, it)| (it.clone(), OffsetSpec::Latest))
+            .collect();
+        let listing = async move {
+            running
+                .client()
+                .list_offsets(wanted, IsolationLevel::ReadUncommitted)
+                .await
+        };
+        self.request(listing, move |copier, listed| {
+            copier.next_listing = copier.links.broker.clock.mono() + LISTING_INTERVAL;
+            let listed = listed.unwrap_or_default();
+            for (key, name) in named {
+                if let Some(Ok(found)) = listed.get(&name) {
+                    copier.take_listed(key, found.offset, asked_ms);
+                }
+            }
+        });
+    }
+
+    fn is_starved(&self, led: &Led, now: Mono) -> bool {
+        let is_behind = led
+            .log
+            .as_ref()
+            .is_some_and(|log| !log.cursor.is_complete());
+        is_behind
+            && self
+                .throttled_since(led)
+                .is_some_and(|since| now.since(since) > STARVED)
+    }
+
     pub(super) fn report(&self) -> CopyReport {
         let (now, now_ms) = (
             self.links.broker.clock.mono(),
             self.links.broker.record_time(),
         );
         let id = |led: &Led| (led.topic_id, led.name.partition);
-        let waiting = self.led.values().filter(|led| led.trouble.is_lasting(now));
+        let waiting = self
+            .led
+            .values()
+            .filter(|led| led.trouble.is_lasting(now) || self.is_starved(led, now));
         CopyReport {
             partitions: self
                 .led
@@ -83,21 +148,37 @@ impl Copier {
 
     fn progress(&self, led: &Led, now: Mono, now_ms: TimestampMs) -> PartitionProgress {
         let cursor = led.log.as_ref().map(|log| &log.cursor);
-        let heard = led.source.and_then(|id| self.brokers.get(&id)?.heard_ms);
+        let heard = self
+            .heard_at(led)
+            .map(|at| now_ms - now.since(at).as_millis() as i64);
         let heard = heard.filter(|_| cursor.is_some_and(|it| it.is_complete()));
-        let current_to = heard.or_else(|| cursor?.current_to(now_ms));
+        let current_to = heard.max(cursor.and_then(|it| it.current_to(now_ms)));
         let lag_ms = now_ms - current_to.unwrap_or(led.since_ms);
         PartitionProgress {
             partition: led.name.partition,
-            source_end: cursor.and_then(|it| it.source_end).unwrap_or(-1),
-            lag_ms: if heard.is_some() && lag_ms < QUIET_MS {
+            source_end: cursor
+                .and_then(|it| it.source_end)
+                .or(led.listed_end)
+                .unwrap_or(-1),
+            lag_ms: if heard.is_some() && lag_ms < QUIET.as_millis() as i64 {
                 0
             } else {
                 lag_ms.max(0)
             },
             is_compared: cursor.is_some_and(|it| it.is_compared()),
             is_stopped: led.trouble.is_stopped(now),
-            problem: led.trouble.text(),
+            problem: led
+                .trouble
+                .text()
+                .or_else(|| self.is_starved(led, now).then(|| THROTTLED.into())),
+            forwarded_to: self
+                .running
+                .forwarded
+                .lock()
+                .ends
+                .get(&(led.topic_id, led.name.partition))
+                .copied()
+                .unwrap_or(0),
             ..PartitionProgress::default()
         }
     }

@@ -84,6 +84,11 @@ impl Trouble {
         )
     }
 
+    /// Whether it has stopped although the source still has the partition.
+    pub fn has_stop_in_records(&self) -> bool {
+        self.is_suspect() || self.has_stop_ahead()
+    }
+
     pub fn is_stopped(&self, now: Mono) -> bool {
         self.stop.as_ref().is_some_and(|(reason, since)| {
             let is_doubtful = matches!(reason, Stop::Shorter { .. } | Stop::Deleted);

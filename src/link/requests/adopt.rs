@@ -1,27 +1,28 @@
 //! Turns existing topics into mirrors, so that the way back to a cluster copies nothing twice.
+//!
+//! Invariant: a topic is adopted only if its last batches are known to equal the source's.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 
 use futures_util::future::try_join_all;
 
+use super::Plan;
 use crate::Links;
-use crate::selection::Selection;
-use crate::source::copied_configs;
+use crate::source::{self, TOPICS_AT_ONCE, copied_configs};
 use klamm_base::ErrorCode;
-use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::config::TopicConfig;
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_base::metadata::MetadataImage;
 use klamm_client::Client;
 use klamm_client::bounds::{Bounds, bounds};
-use klamm_client::link::batches::{Likeness, PartitionReader, likeness};
+use klamm_client::link::batches::{Likeness, PartitionReader};
+use klamm_client::link::verify::{Range, compare_tails};
 use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel::{ReadCommitted, ReadUncommitted};
 use klamm_network::connection::ClientError;
-use klamm_protocol::links::{DescribeLinksRequest, MirrorChange, Note, Setting, note};
+use klamm_protocol::links::{DescribeLinksRequest, MirrorChange, Note, Setting};
 
 const PARTITIONS_AT_ONCE: usize = 32;
-
-/// Partitions by group.
-pub(super) type Outdated = BTreeMap<String, Vec<TopicPartition>>;
 
 /// A partition in both clusters.
 struct Pair<'a> {
@@ -31,70 +32,114 @@ struct Pair<'a> {
     source: PartitionReader<'a>,
     source_bounds: Bounds,
     is_compacted: bool,
+    /// The source may delete older records at any moment.
+    expired_to_ms: TimestampMs,
 }
 
 impl Links {
-    /// The changes for the controller, and why topics cannot be adopted.
+    /// Adds the topics to the plan. Returns why they cannot be taken.
     pub(super) async fn check_adoption(
         &self,
         source: &Client,
         image: &MetadataImage,
         originals: &[&Topic],
-    ) -> Result<(Vec<MirrorChange>, Vec<Note>), ClientError> {
+        recopies: bool,
+        plan: &mut Plan,
+    ) -> Result<Vec<Note>, ClientError> {
         if originals.is_empty() {
-            return Ok((Vec::new(), Vec::new()));
+            return Ok(Vec::new());
         }
-        let (mut changes, mut notes) = (Vec::new(), cycles(source, image, originals).await);
-        let names: Vec<&str> = originals.iter().map(|it| &*it.name).collect();
-        let mut described = source.describe_topics(&names).await?;
-        for original in originals {
-            let name = &original.name;
-            let entries = described.remove(name).ok_or_else(|| {
-                ClientError::refused(format!("topic {name}"), ErrorCode::UnknownTopicOrPartition)
-            })??;
-            let copied = copied_configs(&self.broker.effective.settings(), &entries);
-            let configs = copied.values.into_iter();
-            let own = self.own.topic(name, false).await?;
-            let obstacles = if own.partitions.len() > original.partitions.len() {
-                vec![format!(
-                    "Topic {name} has more partitions here than at the source. Add them there."
-                )]
-            } else {
-                let is_compacted = self.broker.effective.topic(image, name).cleanup_compact;
-                self.compare(source, &own, original, is_compacted).await?
-            };
-            notes.extend(
-                obstacles
-                    .into_iter()
-                    .map(|text| Note::new(note::WARNING, text).topic(name)),
-            );
-            changes.push(MirrorChange {
-                name: name.clone(),
-                topic_id: own.id,
-                source_id: original.id,
-                configs: Some(configs.map(|(key, value)| Setting { key, value }).collect()),
-                ..MirrorChange::default()
-            });
-        }
-        let ends = crate::sync::source_ends(source, originals).await?;
-        for change in &mut changes {
-            change.ends = ends
-                .get(&change.name)
-                .into_iter()
+        let mut obstacles = cycles(source, image, originals).await;
+        plan.changes = self.changes_for(source, image, originals).await?;
+        for (change, original) in plan.changes.iter_mut().zip(originals) {
+            let values = change
+                .configs
+                .iter()
                 .flatten()
-                .map(|end| end.unwrap_or(0))
-                .collect();
+                .map(|it| (it.key.clone(), it.value.clone()));
+            let config = TopicConfig::resolve(&self.broker.effective.settings(), &values.collect());
+            let Some(why) = self.compare(source, original, &config).await? else {
+                continue;
+            };
+            change.is_recopied = recopies;
+            if recopies {
+                plan.notes.push(
+                    Note::warning(format!("{why} Its topic is copied again.")).topic(&change.name),
+                );
+            } else {
+                obstacles.push(
+                    Note::warning(format!(
+                        "{why} --recopy sets the topic's records aside, and copies it again."
+                    ))
+                    .topic(&change.name),
+                );
+            }
         }
-        Ok((changes, notes))
+        Ok(obstacles)
     }
 
+    /// What the controller needs to make mirrors of these existing topics.
+    pub(super) async fn changes_for(
+        &self,
+        source: &Client,
+        image: &MetadataImage,
+        originals: &[&Topic],
+    ) -> Result<Vec<MirrorChange>, ClientError> {
+        let mut changes = Vec::new();
+        for some in originals.chunks(TOPICS_AT_ONCE) {
+            let names: Vec<&str> = some.iter().map(|it| &*it.name).collect();
+            let mut described = source.describe_topics(&names).await?;
+            let mut ends = source::ends(source, some).await?;
+            for Topic {
+                name,
+                id,
+                partitions,
+                ..
+            } in some
+            {
+                let entries = described.remove(name).ok_or_else(|| {
+                    ClientError::refused(
+                        format!("topic {name}"),
+                        ErrorCode::UnknownTopicOrPartition,
+                    )
+                })??;
+                let configs = copied_configs(&self.broker.effective.settings(), &entries)
+                    .values
+                    .into_iter();
+                changes.push(MirrorChange {
+                    name: name.clone(),
+                    topic_id: image.topics().id_of(name).expect("the topic exists"),
+                    source_id: *id,
+                    partitions: partitions.len() as i32,
+                    configs: Some(configs.map(|(key, value)| Setting { key, value }).collect()),
+                    ends: ends
+                        .remove(name)
+                        .into_iter()
+                        .flatten()
+                        .map(|end| end.unwrap_or(0))
+                        .collect(),
+                    ..MirrorChange::default()
+                });
+            }
+        }
+        Ok(changes)
+    }
+
+    /// The first reason why the topic here may not be a beginning of the original, which has this `config`.
     async fn compare(
         &self,
         source: &Client,
-        own: &Topic,
         original: &Topic,
-        is_compacted: bool,
-    ) -> Result<Vec<String>, ClientError> {
+        config: &TopicConfig,
+    ) -> Result<Option<String>, ClientError> {
+        let own = self.own.topic(&original.name, false).await?;
+        if own.partitions.len() > original.partitions.len() {
+            return Ok(Some(format!(
+                "Partition {}-{} does not exist at the source.",
+                own.name,
+                original.partitions.len()
+            )));
+        }
         let numbers = own
             .partitions
             .iter()
@@ -103,74 +148,31 @@ impl Links {
         let stable = bounds(&self.own, &partitions, ReadCommitted).await?;
         let ours = bounds(&self.own, &partitions, ReadUncommitted).await?;
         let theirs = bounds(source, &partitions, ReadUncommitted).await?;
-        let mut obstacles = Vec::new();
+        let expires = config.cleanup_delete && config.retention_ms >= 0;
+        let expired_to_ms = if expires {
+            self.broker.record_time() - config.retention_ms
+        } else {
+            0
+        };
         for some in partitions.chunks(PARTITIONS_AT_ONCE) {
-            let pairs = some.iter().filter_map(|partition| {
-                Some(Pair {
-                    own: PartitionReader::new(&self.own, own, partition.partition),
-                    own_bounds: *ours.get(partition)?,
-                    stable_end: stable.get(partition)?.latest,
-                    source: PartitionReader::new(source, original, partition.partition),
-                    source_bounds: *theirs.get(partition)?,
-                    is_compacted,
-                })
+            let pairs = some.iter().map(|partition| Pair {
+                own: PartitionReader::new(&self.own, &own, partition.partition),
+                own_bounds: ours[partition],
+                stable_end: stable[partition].latest,
+                source: PartitionReader::new(source, original, partition.partition),
+                source_bounds: theirs[partition],
+                is_compacted: config.cleanup_compact,
+                expired_to_ms,
             });
             let checks: Vec<_> = pairs.map(Pair::obstacle).collect();
-            obstacles.extend(try_join_all(checks).await?.into_iter().flatten());
+            let mut found = some.iter().zip(try_join_all(checks).await?);
+            if let Some(text) =
+                found.find_map(|(partition, why)| Some(format!("Partition {partition} {}.", why?)))
+            {
+                return Ok(Some(text));
+            }
         }
-        Ok(obstacles)
-    }
-
-    /// The offsets that the source's will replace. They are commits of clients, which a link would keep.
-    pub(super) async fn outdated_offsets(
-        &self,
-        source: &Client,
-        groups: &Selection,
-        adopted: &[&Topic],
-    ) -> Result<Outdated, ClientError> {
-        if adopted.is_empty() {
-            return Ok(Outdated::new());
-        }
-        let topics: HashSet<&str> = adopted.iter().map(|it| &*it.name).collect();
-        let is_selected = groups.test();
-        let (theirs, ours) = tokio::try_join!(
-            source.await_offsets_of_groups(&is_selected),
-            self.own.await_offsets_of_groups(&is_selected)
-        )?;
-        theirs.error.or(ours.error).map_or(Ok(()), Err)?;
-        let outdated = ours
-            .groups
-            .iter()
-            .filter(|(_, it)| !it.is_share)
-            .filter_map(|(name, group)| {
-                let newer = &theirs.groups.get(name)?.offsets;
-                let replaced = group
-                    .offsets
-                    .keys()
-                    .filter(|at| topics.contains(at.0.as_str()) && newer.contains_key(*at));
-                let replaced: Vec<TopicPartition> = replaced
-                    .map(|(topic, number)| TopicPartition::new(topic.as_str(), *number))
-                    .collect();
-                (!replaced.is_empty()).then(|| (name.to_string(), replaced))
-            });
-        Ok(outdated.collect())
-    }
-
-    pub(super) async fn delete_offsets(&self, outdated: &Outdated) -> Vec<Note> {
-        let mut notes = Vec::new();
-        for (group, partitions) in outdated {
-            let deleted: Result<BTreeMap<_, _>, _> =
-                self.own.delete_offsets(group, partitions).await;
-            let failed = deleted.map(|rows| {
-                rows.into_iter()
-                    .find_map(|(at, row)| Some(ClientError::refused(at.to_string(), row.err()?)))
-            });
-            notes.extend(failed.unwrap_or_else(Some).map(|why| {
-                let text = format!("The old offsets of group {group} were not deleted, so they do not follow the source: {why}. Use `klamm group delete`.");
-                Note::new(note::WARNING, text).group(group)
-            }));
-        }
-        notes
+        Ok(None)
     }
 }
 
@@ -198,47 +200,68 @@ async fn cycles(source: &Client, image: &MetadataImage, originals: &[&Topic]) ->
                 "At the source, topic {} is a mirror of this cluster. Run `klamm link promote {}` there first.",
                 topic.name, link.name
             );
-            notes.push(Note::new(note::WARNING, text).topic(&topic.name));
+            notes.push(Note::warning(text).topic(&topic.name));
         }
     }
     notes
 }
 
 impl Pair<'_> {
+    /// As the end of a sentence about the partition.
     async fn obstacle(mut self) -> Result<Option<String>, ClientError> {
-        let (name, end) = (self.own.partition().clone(), self.own_bounds.latest);
-        let again = "Save what you need, and delete the topic here; the link then copies it again.";
-        if end > self.source_bounds.latest {
-            let (from, to) = (self.source_bounds.latest, end - 1);
+        let Bounds {
+            earliest: start,
+            latest: end,
+        } = self.own_bounds;
+        let theirs = self.source_bounds;
+        if end > theirs.latest {
             return Ok(Some(format!(
-                "Partition {name} has the offsets {from} to {to}, which the source lacks. {again}"
+                "has the offsets {} to {}, which the source lacks",
+                theirs.latest,
+                end - 1
             )));
         }
         if self.stable_end < end {
             return Ok(Some(format!(
-                "Partition {name} has an open transaction since offset {}. Wait until it has ended.",
+                "has an open transaction since offset {}",
                 self.stable_end
             )));
         }
-        if end <= self.own_bounds.earliest {
-            return Ok(None);
-        }
-        // The link would delete these records at once, and nothing proves that the source ever had them.
-        if end <= self.source_bounds.earliest {
+        if start > theirs.earliest && !self.has_expired(start - 1).await? {
             return Ok(Some(format!(
-                "Partition {name} cannot be compared, because the source has deleted all its offsets. {again}"
+                "lacks the offsets {} to {}, which the source still has",
+                theirs.earliest,
+                start - 1
             )));
         }
-        let (own, source) =
-            tokio::try_join!(self.own.batch_at(end - 1), self.source.batch_at(end - 1))?;
-        let differs = own.is_some_and(|own| {
-            source.is_none_or(|it| likeness(&own, &it, self.is_compacted) == Likeness::Different)
-        });
-        Ok(differs.then(|| {
-            format!(
-                "Partition {name} has other records than the source at offset {}. {again}",
-                end - 1
-            )
-        }))
+        if end <= start {
+            return Ok(None);
+        }
+        // The link would delete these records, and nothing proves that the source ever had them.
+        if end <= theirs.earliest {
+            return Ok(Some(
+                "cannot be compared, because the source has deleted all its offsets".into(),
+            ));
+        }
+        let range = Range {
+            start: start.max(theirs.earliest),
+            end,
+            is_compacted: self.is_compacted,
+        };
+        Ok(compare_tails(self.source, self.own, range)
+            .await?
+            .map(|(offset, found)| {
+                if found == Likeness::Different {
+                    format!("has other records than the source at offset {offset}")
+                } else {
+                    format!("cannot be compared, because compaction has changed offset {offset}")
+                }
+            }))
+    }
+
+    /// Retention deletes whole segments, which differ between the clusters.
+    async fn has_expired(&mut self, offset: Offset) -> Result<bool, ClientError> {
+        let batch = self.source.batch_at(offset).await?;
+        Ok(batch.is_some_and(|it| (0..self.expired_to_ms).contains(&it.max_timestamp)))
     }
 }

@@ -1,34 +1,26 @@
 //! What a link checks before it copies: the source's addresses and version, its rights, names and space.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::FetchRequest;
 
-use super::Rejection;
-use super::adopt::Outdated;
+use super::{Plan, Rejection};
 use crate::copy::OLDEST_FETCH;
-use crate::selection::Selection;
 use crate::{Links, source};
-use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::{self, DescribeConfigs, Read, Write};
-use klamm_base::metadata::links::Link;
+use klamm_base::metadata::links::{Link, MirrorState};
 use klamm_client::cluster::Topics;
-use klamm_client::log_dirs::{Dir, dirs_of};
+use klamm_client::link::inventory::{Inventory, all_dirs};
+use klamm_client::link::selection::Selection;
 use klamm_client::metadata::Topic;
 use klamm_client::words::size;
 use klamm_client::{Client, ClusterMetadata};
+use klamm_controller::find_link;
 use klamm_network::connection::ClientError;
-use klamm_protocol::links::{AffectedTopic, AlterLinksRequest, MirrorChange, Note, note};
-
-#[derive(Default)]
-pub(super) struct Plan {
-    pub topics: Vec<AffectedTopic>,
-    pub adopted: Vec<MirrorChange>,
-    pub outdated: Outdated,
-    pub notes: Vec<Note>,
-}
+use klamm_protocol::links::{AffectedTopic, AlterLinksRequest, Note};
 
 impl Links {
     /// Sets the source's cluster id of a new link.
@@ -38,114 +30,216 @@ impl Links {
         request: &AlterLinksRequest,
         link: &mut Link,
     ) -> Result<Plan, Rejection> {
-        let (name, node) = (&request.link, self.broker.id);
-        let unusable = |why: &dyn std::fmt::Display| {
-            format!(
-                "Node {node} cannot use the source: {why}. Its login and TLS belong in --client-config."
-            )
-        };
-        let source = source::client(name, link, self.broker.peers.resolver())
-            .map_err(|why| unusable(&why))?;
-        let metadata = source
-            .metadata(Topics::All, false)
+        let name = &request.link;
+        let before = image.links().get(name);
+        let source = self
+            .source_client(name, link)
+            .map_err(|why| self.unusable(why))?;
+        let brokers = source
+            .metadata(Topics::None, false)
             .await
-            .map_err(|why| unusable(&why))?;
-        let is_new = image.links().get(name).is_none();
-        check_identity(image, &metadata, link, is_new)?;
-        let mut reasons = unusable_brokers(&source, &metadata).await;
-        if !reasons.is_empty() {
-            return Err(rejection(
-                format!("Node {node} cannot use every broker of the source."),
-                reasons,
-            ));
-        }
-        let selection = Selection::of_topics(&link.topics)?;
-        let selected: Vec<&Topic> = {
-            let is_selected = selection.test();
-            metadata
-                .topics
-                .values()
-                .filter(|it| is_selected(&it.name))
-                .collect()
-        };
-        let (mut new, mut taken) = (Vec::new(), Vec::new());
-        for topic in &selected {
-            let own = image
+            .map_err(|why| self.unusable(why))?;
+        check_identity(image, &brokers, link, before.is_none())?;
+        Rejection::unless_empty(
+            unusable_brokers(&source, &brokers).await,
+            format!(
+                "Node {} cannot use every broker of the source.",
+                self.broker.id
+            ),
+        )?;
+        let inventory = Inventory::read(&source, link, &[])
+            .await
+            .map_err(|why| self.unusable(why))?;
+        let former = Selection::of_topics(&before.map(|it| it.topics.clone()).unwrap_or_default())?;
+        let was_selected = former.test();
+        let mut plan = Plan::default();
+        let (mut copied, mut taken, mut reasons) = (Vec::new(), Vec::new(), Vec::new());
+        for topic in inventory.topics() {
+            match image
                 .topic(&topic.name)
-                .map(|it| image.links().mirror(it.id));
-            match own {
-                None => new.push(*topic),
+                .map(|it| image.links().mirror(it.id))
+            {
                 Some(Some(mirror)) if *mirror.link == **name => {}
+                // A problem that the link had before must not keep it from a new login.
+                _ if was_selected(&topic.name) => continue,
+                None => plan.topics.push(affected(&inventory, topic)),
                 Some(_)
-                    if is_new && request.adopts && image.active_mirror(&topic.name).is_none() =>
+                    if before.is_none()
+                        && request.adopts
+                        && image.active_mirror(&topic.name).is_none() =>
                 {
-                    taken.push(*topic)
+                    taken.push(topic)
                 }
                 Some(_) => reasons.push(name_is_taken(image, &topic.name)),
             }
+            copied.push(topic);
         }
+        let seen = |topic: &str| inventory.metadata.topics.contains_key(topic);
+        let mirrors = image
+            .topics_of_link(name)
+            .filter(|(topic, it)| !it.is_promoted() && !seen(&topic.name));
+        plan.notes.extend(mirrors.map(|(it, _)| {
+            Note::warning(format!(
+                "The source has no topic {} any more, or the login cannot see it.",
+                it.name
+            ))
+            .topic(&it.name)
+        }));
         reasons.extend(
-            missing_rights(&source, &selected, link)
+            missing_rights(&source, &copied, link)
                 .await
-                .map_err(|why| unusable(&why))?,
+                .map_err(|why| self.unusable(why))?,
         );
-        let mut plan = Plan::default();
-        let (adopted, obstacles) = self
-            .check_adoption(&source, image, &taken)
+        Rejection::unless_empty(reasons, cannot_copy(name))?;
+        let adopting = self.check_adoption(&source, image, &taken, request.recopies, &mut plan);
+        let reasons = adopting
             .await
             .map_err(|why| format!("Cannot compare the topics: {why}."))?;
-        reasons.extend(obstacles);
-        let sizes = sizes(&source, &metadata).await;
-        let needed = sizes.as_ref().map(|sizes| {
-            new.iter()
-                .filter_map(|it| sizes.get(&it.name))
-                .fold(0i64, |sum, it| sum.saturating_add(*it))
-        });
-        match (needed, self.room(image).await) {
-            (Some(needed), Some(room)) if needed > room => reasons.push(warning(format!(
+        Rejection::unless_empty(reasons, cannot_copy(name))?;
+        self.complete(image, name, &inventory, &mut plan).await?;
+        if inventory.topics().next().is_none() {
+            plan.notes.push(Note::warning(
+                "No topic of the source matches yet, or the link may describe none.",
+            ));
+        }
+        plan.notes.extend(inventory.hidden());
+        plan.notes.extend(
+            self.missing_schemas(image, link, &inventory)
+                .filter(|_| before.is_none()),
+        );
+        plan.notes.extend(inventory.warnings);
+        plan.notes
+            .extend(source::login_warnings(link, &self.broker));
+        Ok(plan)
+    }
+
+    /// For mirrors that are to be copied again.
+    pub(super) async fn check_recopy(
+        &self,
+        image: &MetadataImage,
+        request: &AlterLinksRequest,
+    ) -> Result<Plan, Rejection> {
+        let name = &request.link;
+        let link = find_link(image, name)?;
+        let selection = Selection::of_mirrors(request.topics.as_deref().unwrap_or_default())?;
+        let is_named = selection.test();
+        let source = self
+            .source_client(name, link)
+            .map_err(|why| self.unusable(why))?;
+        let inventory = Inventory::read(&source, link, &[])
+            .await
+            .map_err(|why| self.unusable(why))?;
+        let (mut originals, mut reasons) = (Vec::new(), Vec::new());
+        for (own, mirror) in image
+            .topics_of_link(name)
+            .filter(|(it, _)| is_named(&it.name))
+        {
+            let topic = &*own.name;
+            match inventory
+                .metadata
+                .topics
+                .get(topic)
+                .filter(|it| it.error.is_none())
+            {
+                _ if mirror.state != MirrorState::Mirroring => reasons.push(
+                    Note::warning(format!("Topic {topic} is {}.", mirror.state.name()))
+                        .topic(topic),
+                ),
+                None => reasons.push(
+                    Note::warning(format!(
+                        "The source has no topic {topic}, or the login cannot see it."
+                    ))
+                    .topic(topic),
+                ),
+                Some(original) => originals.push(original),
+            }
+        }
+        reasons.extend(
+            missing_rights(&source, &originals, link)
+                .await
+                .map_err(|why| self.unusable(why))?,
+        );
+        Rejection::unless_empty(reasons, cannot_copy(name))?;
+        if originals.is_empty() {
+            return Err(format!("No topic of link {name} matches.").into());
+        }
+        let changes = self.changes_for(&source, image, &originals).await;
+        let mut plan = Plan {
+            changes: changes.map_err(|why| self.unusable(why))?,
+            ..Plan::default()
+        };
+        plan.changes.iter_mut().for_each(|it| it.is_recopied = true);
+        self.complete(image, name, &inventory, &mut plan).await?;
+        Ok(plan)
+    }
+
+    /// Checks the groups of existing topics, and the free space.
+    async fn complete(
+        &self,
+        image: &MetadataImage,
+        link: &str,
+        inventory: &Inventory,
+        plan: &mut Plan,
+    ) -> Result<(), Rejection> {
+        let checking = self.check_groups(image, &inventory.groups, plan);
+        let mut reasons = checking
+            .await
+            .map_err(|why| format!("Cannot read the offsets of groups: {why}."))?;
+        plan.topics
+            .extend(plan.changes.iter().map(|change| AffectedTopic {
+                is_adopted: !change.is_recopied,
+                is_recopied: change.is_recopied,
+                ..affected(inventory, &inventory.metadata.topics[&change.name])
+            }));
+        let sizes = plan
+            .topics
+            .iter()
+            .filter(|it| !it.is_adopted)
+            .map(|it| it.bytes.max(0));
+        let needed = sizes.fold(0, i64::saturating_add);
+        match self.room(image).await {
+            Some(room) if needed > room => reasons.push(Note::warning(format!(
                 "The topics have {}, and this cluster has room for {} with the replicas of a new topic. Add disks, or leave out topics.",
                 size(needed),
                 size(room)
             ))),
-            (Some(_), Some(_)) => {}
-            _ => plan.notes.push(warning("The free space was not checked. That needs the right DESCRIBE on the source's cluster.".into())),
+            Some(_) => {}
+            None => plan.notes.push(Note::warning("The free space was not checked, because a node does not answer.")),
         }
-        if !reasons.is_empty() {
-            return Err(rejection(
-                format!("Link {name} cannot copy these topics, so nothing was changed."),
-                reasons,
-            ));
-        }
-        plan.outdated = self
-            .outdated_offsets(&source, &Selection::of_groups(&link.groups)?, &taken)
-            .await
-            .map_err(|why| format!("Cannot read the offsets of groups: {why}."))?;
-        plan.notes.extend(plan.outdated.keys().map(|group| {
-            warning(format!(
-                "The source's offsets replace those of group {group} in the adopted topics."
-            ))
-            .group(group)
-        }));
-        if selected.is_empty() {
-            plan.notes.push(warning(
-                "No topic of the source matches yet, or the link may describe none.".into(),
-            ));
-        }
-        let affected = |topic: &Topic, is_adopted| AffectedTopic {
-            name: topic.name.clone(),
-            partitions: topic.partitions.len() as i32,
-            bytes: sizes
-                .as_ref()
-                .map_or(-1, |it| it.get(&topic.name).copied().unwrap_or(0)),
-            is_adopted,
-        };
-        plan.topics = new
-            .iter()
-            .map(|it| affected(it, false))
-            .chain(taken.iter().map(|it| affected(it, true)))
-            .collect();
-        plan.adopted = adopted;
-        Ok(plan)
+        Rejection::unless_empty(reasons, cannot_copy(link))
+    }
+
+    /// A registry that begins empty gives the ids in the copied records to other schemas.
+    pub(super) fn missing_schemas(
+        &self,
+        image: &MetadataImage,
+        link: &Link,
+        inventory: &Inventory,
+    ) -> Option<Note> {
+        let topic = &self.broker.config().http.registry_topic;
+        let is_copied = inventory.metadata.topics.contains_key(topic)
+            && Selection::of_topics(&link.topics).ok()?.test()(topic);
+        let is_missing =
+            self.broker.front.schemas.get().is_some() && image.topic(topic).is_none() && !is_copied;
+        is_missing.then(|| Note::warning(format!(
+            "The link copies no topic {topic}. If the records use a schema registry, run `klamm schema copy` before a schema is registered here."
+        )))
+    }
+
+    /// The running link also knows the brokers that its settings do not name.
+    pub(super) fn source_client(&self, name: &str, link: &Link) -> Result<Client, String> {
+        let running = self
+            .running(name)
+            .filter(|it| it.link.servers == link.servers && it.link.login == link.login);
+        let known = running.and_then(|it| Some(it.source.as_ref().ok()?.another()));
+        known.map_or_else(|| source::client(name, link, &self.broker), Ok)
+    }
+
+    fn unusable(&self, why: impl Display) -> String {
+        format!(
+            "Node {} cannot use the source: {why}. Its login and TLS belong in --client-config.",
+            self.broker.id
+        )
     }
 
     /// The bytes of one replica that fit into the free space of this cluster.
@@ -202,7 +296,7 @@ async fn unusable_brokers(source: &Client, metadata: &ClusterMetadata) -> Vec<No
         .await
         .into_iter()
         .flatten()
-        .map(warning)
+        .map(Note::warning)
         .collect()
 }
 
@@ -229,33 +323,17 @@ async fn missing_rights(
             missing.join(" and "),
             topic.name
         );
-        (!missing.is_empty()).then(|| warning(text).topic(&topic.name))
+        (!missing.is_empty()).then(|| Note::warning(text).topic(&topic.name))
     });
-    Ok(lacking.collect())
-}
-
-/// The bytes of each topic, with the largest replica of each partition.
-async fn sizes(source: &Client, metadata: &ClusterMetadata) -> Option<HashMap<String, i64>> {
-    let dirs = all_dirs(source, metadata.brokers.keys().copied())
-        .await
-        .filter(|dirs| !dirs.is_empty())?;
-    let mut largest = HashMap::new();
-    for (partition, bytes) in dirs.iter().flat_map(Dir::replicas) {
-        let known: &mut i64 = largest.entry(partition).or_default();
-        *known = bytes.max(*known);
+    let mut notes: Vec<Note> = lacking.collect();
+    if link.forwards_writes
+        && notes.is_empty()
+        && !topics.is_empty()
+        && !source.may_write_idempotently().await?
+    {
+        notes.push(Note::warning("The link's user lacks IDEMPOTENT_WRITE on the source's cluster. Before Kafka 2.8, --forward-writes needs it."));
     }
-    let mut sizes = HashMap::new();
-    for (partition, bytes) in largest {
-        let sum: &mut i64 = sizes.entry(partition.topic.to_string()).or_default();
-        *sum = sum.saturating_add(bytes);
-    }
-    Some(sizes)
-}
-
-async fn all_dirs(client: &Client, brokers: impl Iterator<Item = BrokerId>) -> Option<Vec<Dir>> {
-    let answers = join_all(brokers.map(|id| dirs_of(client, id, None))).await;
-    let answers: Vec<Vec<Dir>> = answers.into_iter().collect::<Result<_, _>>().ok()?;
-    Some(answers.into_iter().flatten().collect())
+    Ok(notes)
 }
 
 fn name_is_taken(image: &MetadataImage, topic: &str) -> Note {
@@ -268,16 +346,21 @@ fn name_is_taken(image: &MetadataImage, topic: &str) -> Note {
             "Topic {topic} exists in this cluster. Delete it, or leave it out with --exclude-topics. If it has the source's records, a new link can take it with --adopt."
         ),
     };
-    warning(text).topic(topic)
+    Note::warning(text).topic(topic)
 }
 
-fn warning(text: String) -> Note {
-    Note::new(note::WARNING, text)
-}
-
-fn rejection(message: String, reasons: Vec<Note>) -> Rejection {
-    Rejection {
-        reasons,
-        ..message.into()
+fn affected(inventory: &Inventory, topic: &Topic) -> AffectedTopic {
+    AffectedTopic {
+        name: topic.name.clone(),
+        partitions: topic.partitions.len() as i32,
+        bytes: inventory
+            .sizes
+            .as_ref()
+            .map_or(-1, |it| it.get(&topic.name).copied().unwrap_or(0)),
+        ..AffectedTopic::default()
     }
+}
+
+fn cannot_copy(link: &str) -> String {
+    format!("Link {link} cannot copy these topics, so nothing was changed.")
 }

@@ -3,6 +3,8 @@
 
 mod adopt;
 mod check;
+mod groups;
+mod promotion;
 mod settings;
 
 use std::sync::Arc;
@@ -10,12 +12,13 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use self::check::Plan;
+use self::groups::GroupChanges;
 use crate::Links;
-use crate::selection::Selection;
+use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_controller::{ControllerHandle, check_new_link, find_link};
+use klamm_network::connection::has_provider;
 use klamm_protocol::links::{
     Action, AffectedTopic, AlterLinksRequest, AlterLinksResponse, ChangeLinksRequest, MirrorChange,
     Note,
@@ -23,10 +26,34 @@ use klamm_protocol::links::{
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// What a request changes.
+#[derive(Default)]
+struct Plan {
+    topics: Vec<AffectedTopic>,
+    /// For the controller.
+    changes: Vec<MirrorChange>,
+    /// See [`ChangeLinksRequest::left_out`].
+    left_out: Vec<TopicId>,
+    groups: GroupChanges,
+    notes: Vec<Note>,
+}
+
 /// Why nothing was changed.
 struct Rejection {
     error: ApiError,
     reasons: Vec<Note>,
+}
+
+impl Rejection {
+    fn unless_empty(reasons: Vec<Note>, message: String) -> Result<(), Self> {
+        if reasons.is_empty() {
+            return Ok(());
+        }
+        Err(Self {
+            reasons,
+            ..message.into()
+        })
+    }
 }
 
 impl From<ApiError> for Rejection {
@@ -88,6 +115,14 @@ impl Links {
             change.source_cluster_id.clone_from(&link.source_cluster_id);
             Some(&**link)
         };
+        if (request.recopies
+            || action == Action::Recopy
+            || request.login.as_ref().is_some_and(has_provider))
+            && image.klamm_version() < 3
+        {
+            let message = "This works when all nodes of the cluster are upgraded and have run. `klamm cluster status` shows the nodes.";
+            return Err(ApiError::new(ErrorCode::UnsupportedVersion, message).into());
+        }
         let mut plan = Plan::default();
         match action {
             Action::Create | Action::Alter => {
@@ -95,15 +130,17 @@ impl Links {
                 if before.is_none_or(|before| settings::needs_check(before, &link)) {
                     plan = self.check(&image, request, &mut link).await?;
                 }
-                change.topics = std::mem::take(&mut plan.adopted);
                 change.link = Some(link);
             }
             Action::Delete => {}
+            Action::Recopy => plan = self.check_recopy(&image, request).await?,
             _ => {
                 change.is_whole = request.topics.is_none();
-                (change.topics, plan.topics) = promoted(&image, request)?;
+                plan = self.check_promotion(&image, action, request).await?;
             }
         }
+        change.topics = plan.changes;
+        change.left_out = plan.left_out;
         let deciding = async {
             controller.change_links(change).await?;
             self.broker.catch_up().await;
@@ -113,7 +150,7 @@ impl Links {
             .await
             .map_err(|_| ApiError::from(ErrorCode::RequestTimedOut))??;
         if !request.is_dry_run {
-            plan.notes.extend(self.delete_offsets(&plan.outdated).await);
+            plan.notes.extend(self.change_groups(&plan.groups).await);
         }
         Ok(AlterLinksResponse {
             notes: plan.notes,
@@ -121,40 +158,4 @@ impl Links {
             ..AlterLinksResponse::default()
         })
     }
-}
-
-/// The topics of a step of a promotion.
-fn promoted(
-    image: &MetadataImage,
-    request: &AlterLinksRequest,
-) -> Result<(Vec<MirrorChange>, Vec<AffectedTopic>), Rejection> {
-    let selection = Selection::of_mirrors(request.topics.as_deref().unwrap_or_default())?;
-    let is_selected = selection.test();
-    let selected: Vec<_> = image
-        .topics_of_link(&request.link)
-        .filter(|(topic, _)| is_selected(&topic.name))
-        .collect();
-    if selected.is_empty() && request.topics.is_some() {
-        return Err(format!("No topic of link {} matches.", request.link).into());
-    }
-    let mirrors = selected
-        .into_iter()
-        .filter(|(_, mirror)| !mirror.is_promoted())
-        .map(|(topic, _)| {
-            let (name, partitions) = (topic.name.to_string(), topic.partitions.len() as i32);
-            let change = MirrorChange {
-                name: name.clone(),
-                topic_id: topic.id,
-                ..MirrorChange::default()
-            };
-            (
-                change,
-                AffectedTopic {
-                    name,
-                    partitions,
-                    ..AffectedTopic::default()
-                },
-            )
-        });
-    Ok(mirrors.unzip())
 }

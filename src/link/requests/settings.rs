@@ -1,7 +1,7 @@
 //! The settings of a link after a request. Pure.
 
-use crate::selection::Selection;
 use klamm_base::metadata::links::Link;
+use klamm_client::link::selection::Selection;
 use klamm_protocol::links::AlterLinksRequest;
 
 const MAX_SERVERS: usize = 100;

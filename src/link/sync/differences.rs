@@ -76,13 +76,6 @@ pub fn differences(
     differing.collect()
 }
 
-pub fn progress_of(mirror: &DescribedMirror, partition: i32) -> Option<&PartitionProgress> {
-    let at = mirror
-        .partitions
-        .binary_search_by_key(&partition, |it| it.partition);
-    at.ok().map(|at| &mirror.partitions[at])
-}
-
 /// The first partition that lacks committed records below `ends`, as its topic and a reason. A group may
 /// have written them before it committed, so its offsets must wait.
 pub fn first_behind<'a>(
@@ -103,7 +96,7 @@ pub fn first_behind<'a>(
             };
             let mut ends = (0..).zip(ends.get(&mirror.topic_id)?);
             let reason = ends.find_map(|(number, end)| {
-                let progress = progress_of(mirror, number);
+                let progress = mirror.progress(number);
                 let reason =
                     shortfall(progress, *end).filter(|_| !progress.is_some_and(is_excused));
                 reason.map(|why| format!("{}-{number} {why}", mirror.name))
@@ -118,7 +111,7 @@ pub fn shortfall(progress: Option<&PartitionProgress>, end: Option<Offset>) -> O
         return Some("has no leader here that answers".into());
     };
     let Some(end) = end else {
-        return Some("has no leader at the source".into());
+        return Some("has no leader at the source, or the link cannot see it".into());
     };
     if progress.stable_end >= end {
         None
@@ -151,7 +144,8 @@ pub fn committable(
         let limit = if mirror.is_promoted() {
             *mirror.ends.get(usize::try_from(copied.partition).ok()?)?
         } else {
-            progress_of(mirror, copied.partition)
+            mirror
+                .progress(copied.partition)
                 .filter(|it| !it.is_stopped)?
                 .end
         };
@@ -186,7 +180,7 @@ mod tests {
             began_ms: 0,
             state,
             ends,
-            stops: Default::default(),
+            ..Default::default()
         });
         let mut image = MetadataImage::default();
         for record in [

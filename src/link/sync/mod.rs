@@ -16,14 +16,14 @@ use tracing::{info, warn};
 
 use self::offsets::{Settled, Snapshot};
 use self::promotion::Quiet;
-pub(crate) use self::topics::source_ends;
-use crate::selection::Selection;
+pub(crate) use self::promotion::obstacles_of;
+pub(crate) use self::topics::name_is_taken;
 use crate::source::SourceError;
 use crate::{Links, OWN_TIMEOUT, Running};
 use klamm_base::ApiError;
 use klamm_base::metadata::MetadataImage;
-use klamm_base::metadata::links::MirrorState;
 use klamm_base::time::Mono;
+use klamm_client::link::selection::Selection;
 use klamm_network::connection::ClientError;
 use klamm_protocol::links::{Action, ChangeLinksRequest, DescribedLink, MirrorChange, Note, note};
 
@@ -55,8 +55,11 @@ impl From<ClientError> for RoundError {
 pub(crate) struct SyncReport {
     /// When the offsets were read that the groups here now have.
     offsets_read_at: Mono,
+    /// A time, and how much older a commit of the source must be to have arrived for certain.
+    commits: Option<(Mono, Duration)>,
     groups: usize,
-    late_records: i64,
+    moved_groups: Option<i64>,
+    late_records: Option<i64>,
     notes: BTreeMap<&'static str, Vec<Note>>,
     unreachable_since: Option<Mono>,
 }
@@ -65,7 +68,11 @@ impl SyncReport {
     pub(crate) fn add_to(&self, link: &mut DescribedLink, now: Mono) {
         link.offsets_age_ms = Some(now.since(self.offsets_read_at).as_millis() as i64);
         link.groups = self.groups as i32;
-        link.late_records = Some(self.late_records);
+        link.late_records = self.late_records;
+        link.moved_groups = self.moved_groups;
+        link.commits_age_ms = self
+            .commits
+            .map(|(at, margin)| (now.since(at) + margin).as_millis() as i64 + 1);
         link.notes.extend(self.notes.values().flatten().cloned());
     }
 
@@ -95,6 +102,7 @@ struct Synchronizer {
     /// Why a mirror keeps its former keys, by topic.
     refused: BTreeMap<String, String>,
     next_users: Mono,
+    next_inventory: Mono,
     /// The oldest offsets whose records have not arrived yet.
     pending: Option<Snapshot>,
     settled: Option<Settled>,
@@ -124,6 +132,7 @@ pub(crate) async fn run(links: Arc<Links>, running: Arc<Running>) {
                 unsupported: BTreeMap::new(),
                 refused: BTreeMap::new(),
                 next_users: Mono::ZERO,
+                next_inventory: Mono::ZERO,
                 pending: None,
                 settled: None,
                 quiet: None,
@@ -148,7 +157,9 @@ impl Synchronizer {
         *self.running.synchronized.lock() = Some(SyncReport {
             offsets_read_at: self.now(),
             groups: 0,
-            late_records: 0,
+            commits: None,
+            moved_groups: None,
+            late_records: None,
             notes: BTreeMap::new(),
             unreachable_since: None,
         });
@@ -197,10 +208,7 @@ impl Synchronizer {
     }
 
     fn is_promoting(&self, image: &MetadataImage) -> bool {
-        let mut mirrors = image.links().mirrors();
-        mirrors.any(|(_, it)| {
-            matches!(it.state, MirrorState::Promoting { .. }) && it.link == self.running.name
-        })
+        crate::is_promoting(image, &self.running.name)
     }
 
     fn now(&self) -> Mono {
@@ -274,14 +282,5 @@ impl Synchronizer {
             }),
             Err(_) => Err(RoundError::Own("the controller does not answer".into())),
         }
-    }
-
-    /// The state of the link on all nodes.
-    async fn described(&self) -> DescribedLink {
-        self.links
-            .describe_all(Some(&self.running.name))
-            .await
-            .pop()
-            .unwrap_or_default()
     }
 }

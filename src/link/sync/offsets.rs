@@ -9,9 +9,8 @@ use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 
 use super::differences::{Difference, Ends, committable, differences, first_behind};
-use super::topics::source_ends;
 use super::{RoundError, Synchronizer};
-use crate::source;
+use crate::source::{self, Absence};
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{TopicId, TopicPartition};
@@ -32,6 +31,9 @@ const COMMITS_AT_ONCE: usize = 100;
 /// While the source's offsets stay the same, those here are read this seldom. A group may be deleted here.
 const SETTLED: Duration = Duration::from_secs(3);
 
+/// The offsets of a transaction appear some time after its producer has learned of the commit.
+const MARKER_DELAY: Duration = Duration::from_secs(60);
+
 /// Offsets of the source that needed no commit here.
 pub(super) struct Settled {
     groups: BTreeMap<StrBytes, GroupOffsets>,
@@ -42,13 +44,41 @@ pub(super) struct Settled {
 /// Offsets of the source, and its ends just afterwards.
 pub(super) struct Snapshot {
     read_at: Mono,
+    /// It has all commits that are this much older. `None` if groups may be missing.
+    pub margin: Option<Duration>,
     pub differences: Vec<Difference>,
     pub ends: Ends,
 }
 
+impl Snapshot {
+    /// A later end of the source serves for one that it has not told.
+    fn complete_ends(&mut self, later: &Ends) {
+        for (id, ends) in &mut self.ends {
+            for (end, later) in ends.iter_mut().zip(later.get(id).into_iter().flatten()) {
+                *end = end.or(*later);
+            }
+        }
+    }
+}
+
+/// See [`Snapshot::margin`].
+fn margin_of(theirs: &AllOffsets) -> Option<Duration> {
+    let is_stable = theirs.groups.values().all(|it| it.unstable.is_empty());
+    theirs.error.is_none().then_some(if is_stable {
+        Duration::ZERO
+    } else {
+        MARKER_DELAY
+    })
+}
+
 impl Synchronizer {
     pub(super) async fn follow_groups(&mut self) -> Result<(), RoundError> {
-        let (read_at, theirs) = self.read_source().await?;
+        let read_at = self.now();
+        let theirs = self
+            .running
+            .client()
+            .offsets_of_groups(&self.groups.test())
+            .await?;
         let metadata_offset = self.image().offset();
         self.settled.take_if(|it| {
             theirs.error.is_some()
@@ -57,20 +87,19 @@ impl Synchronizer {
                 || it.groups != theirs.groups
         });
         if self.settled.is_some() {
-            self.set_notes(note::OFFSETS_WAIT, []);
-            self.report(|report| report.offsets_read_at = read_at);
+            self.note_copied(read_at, margin_of(&theirs));
             return Ok(());
         }
         let mut snapshot = self.compare(read_at, &theirs).await?;
         let incomplete = theirs.error;
         if snapshot.differences.is_empty() {
-            self.settled = Some(Settled {
+            self.settled = snapshot.margin.map(|_| Settled {
                 groups: theirs.groups,
                 metadata_offset,
                 until: read_at + SETTLED,
             });
             self.pending = None;
-            self.set_notes(note::GROUP_MOVED, []);
+            self.note_moved(Vec::new());
             return self.copied(&snapshot, incomplete);
         }
         let metadata = self.survey().await?;
@@ -78,13 +107,16 @@ impl Synchronizer {
         let (mut described, mut behind) = (DescribedLink::default(), None);
         for pause in PAUSES {
             tokio::time::sleep(pause).await;
-            described = self.described().await;
+            described = self.links.described(&self.running.name).await;
             behind = self.behind(&described, &snapshot);
             if behind.is_none() {
                 self.pending = None;
                 self.commit(&snapshot, &described).await?;
                 return self.copied(&snapshot, incomplete);
             }
+        }
+        if let Some(older) = &mut self.pending {
+            older.complete_ends(&snapshot.ends);
         }
         // With a constant lag, the newest offsets are never ready.
         let is_ready = self
@@ -101,13 +133,6 @@ impl Synchronizer {
         Ok(())
     }
 
-    /// Returns when it has begun.
-    pub(super) async fn read_source(&self) -> Result<(Mono, AllOffsets), RoundError> {
-        let (read_at, source) = (self.now(), self.running.client());
-        let theirs = source.offsets_of_groups(&self.groups.test()).await?;
-        Ok((read_at, theirs))
-    }
-
     pub(super) async fn compare(
         &self,
         read_at: Mono,
@@ -122,6 +147,7 @@ impl Synchronizer {
             &theirs.groups,
             &ours.groups,
         );
+        let count = differences.len();
         // Nothing protects the progress of a share group here but the comparison with it.
         differences.retain(|it| {
             !it.is_share || ours.error.is_none() || ours.groups.contains_key(&it.group)
@@ -129,25 +155,29 @@ impl Synchronizer {
         self.report(|report| report.groups = theirs.groups.len());
         Ok(Snapshot {
             read_at,
+            margin: margin_of(theirs).filter(|_| differences.len() == count),
             differences,
             ends: Ends::new(),
         })
     }
 
-    /// Has no entry for a topic that is gone at the source, and an empty one for a promoted topic.
+    /// Has no entry for a topic that was created again at the source, and an empty one for a promoted topic.
     pub(super) async fn read_ends(&self, metadata: &ClusterMetadata) -> Result<Ends, RoundError> {
         let image = self.image();
         let (mut ends, mut ids, mut topics) = (Ends::new(), Vec::new(), Vec::<&Topic>::new());
         for (topic, mirror) in image.topics_of_link(&self.running.name) {
-            if let Ok(original) = source::original(metadata, &topic.name, mirror) {
-                ends.insert(topic.id, Vec::new());
-                if !mirror.is_promoted() {
+            match source::original(metadata, &topic.name, mirror) {
+                Ok(_) if mirror.is_promoted() => drop(ends.insert(topic.id, Vec::new())),
+                Ok(original) => {
                     ids.push(topic.id);
                     topics.push(original);
                 }
+                Err(absence) if mirror.is_promoted() || absence == Absence::CreatedAgain => {}
+                // The login may have lost its right. If the topic is deleted, its partitions stop.
+                Err(_) => drop(ends.insert(topic.id, vec![None; topic.partitions.len()])),
             }
         }
-        let mut found = source_ends(self.running.client(), &topics).await?;
+        let mut found = source::ends(self.running.client(), &topics).await?;
         let found = topics
             .iter()
             .map(|topic| found.remove(&topic.name).unwrap_or_default());
@@ -179,9 +209,27 @@ impl Synchronizer {
         incomplete: Option<ClientError>,
     ) -> Result<(), RoundError> {
         incomplete.map_or(Ok(()), Err)?;
-        self.set_notes(note::OFFSETS_WAIT, []);
-        self.report(|report| report.offsets_read_at = snapshot.read_at);
+        self.note_copied(snapshot.read_at, snapshot.margin);
         Ok(())
+    }
+
+    fn note_copied(&self, read_at: Mono, margin: Option<Duration>) {
+        self.set_notes(note::OFFSETS_WAIT, []);
+        let Some(margin) = margin else { return };
+        self.report(|report| {
+            report.offsets_read_at = read_at;
+            if report
+                .commits
+                .is_none_or(|(at, known)| margin < read_at.since(at) + known)
+            {
+                report.commits = Some((read_at, margin));
+            }
+        });
+    }
+
+    fn note_moved(&self, notes: Vec<Note>) {
+        self.report(|report| report.moved_groups = Some(notes.len() as i64));
+        self.set_notes(note::GROUP_MOVED, notes);
     }
 
     /// Tries all groups, also after an error.
@@ -224,7 +272,7 @@ impl Synchronizer {
                 }
             }
         }
-        self.set_notes(note::GROUP_MOVED, moved);
+        self.note_moved(moved);
         failure.map_or(Ok(()), |why| Err(RoundError::Own(why)))
     }
 

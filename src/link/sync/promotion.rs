@@ -3,17 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::differences::{progress_of, shortfall};
-use super::topics::source_ends;
-use super::{RoundError, Synchronizer};
+use super::differences::shortfall;
+use super::{OFFSETS_INTERVAL, RoundError, Synchronizer};
 use crate::source;
 use klamm_base::ids::{Offset, TimestampMs, TopicId};
 use klamm_base::metadata::links::MirrorState;
 use klamm_base::time::Mono;
 use klamm_client::ClusterMetadata;
 use klamm_client::cluster::Topics;
+use klamm_client::link::inventory::Inventory;
 use klamm_client::metadata::Topic;
-use klamm_protocol::links::{Action, DescribedLink, MirrorChange, Note, note};
+use klamm_client::offsets::OffsetSpec;
+use klamm_protocol::links::{Action, DescribedLink, DescribedMirror, MirrorChange, Note, note};
 
 /// A promoting topic with the ends of the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,40 +42,42 @@ impl Synchronizer {
             return Ok(());
         }
         self.survey().await?;
-        let described = self.described().await;
-        let mut obstacles = obstacles(&candidates, &described);
-        if described.link.is_closing {
-            let left_behind = described
-                .notes
-                .iter()
-                .filter(|it| it.kind == note::TOPIC_NOT_COPIED);
-            obstacles.extend(left_behind.map(|it| Note {
-                kind: note::PROMOTION_WAITS.into(),
-                ..it.clone()
-            }));
-        }
-        let is_ready = obstacles.is_empty();
-        self.set_notes(note::PROMOTION_WAITS, obstacles);
-        if !is_ready {
+        let described = self.links.described(&self.running.name).await;
+        let mirror =
+            |id: &TopicId, name: &str| described.mirror(name).filter(|it| it.topic_id == *id);
+        let unequal = candidates
+            .iter()
+            .flat_map(|(id, it)| obstacles_of(&it.name, mirror(id, &it.name), &it.ends));
+        let left_behind = described
+            .notes_of(&[note::TOPIC_NOT_COPIED])
+            .filter(|_| described.link.is_closing);
+        if self.waits_for(unequal.chain(left_behind.cloned()).collect()) {
             return Ok(());
         }
         let originals: Vec<&Topic> = candidates
             .values()
             .filter_map(|it| metadata.topics.get(&it.name))
             .collect();
-        if let Some(failed) = self.copy_topics(&originals).await?.pop() {
-            self.set_notes(
-                note::PROMOTION_WAITS,
-                [Note {
-                    kind: note::PROMOTION_WAITS.into(),
-                    ..failed
-                }],
-            );
+        let refusals = self.copy_topics(&originals).await?;
+        if self.waits_for(refusals) {
             return Ok(());
         }
-        let (read_at, mut theirs) = self.read_source().await?;
-        theirs.error.take().map_or(Ok(()), Err)?;
-        let mut snapshot = self.compare(read_at, &theirs).await?;
+        let mut starts =
+            source::offsets(self.running.client(), &originals, OffsetSpec::Earliest).await?;
+        let read_at = self.now();
+        let mut inventory = self.take_inventory().await?;
+        inventory.groups.error.take().map_or(Ok(()), Err)?;
+        if self.waits_for(unknown(&inventory, &described, &metadata)) {
+            tokio::time::sleep(OFFSETS_INTERVAL).await;
+            return Ok(());
+        }
+        self.set_notes(note::PROMOTION_WAITS, []);
+        let mut snapshot = self.compare(read_at, &inventory.groups).await?;
+        if snapshot.margin.is_none() {
+            return Err(RoundError::Own(
+                "the share groups of this cluster cannot be read".into(),
+            ));
+        }
         snapshot.ends = candidates.keys().map(|id| (*id, Vec::new())).collect();
         self.pending = None;
         self.commit(&snapshot, &described).await?;
@@ -85,6 +88,10 @@ impl Synchronizer {
         let changes = candidates
             .into_iter()
             .map(|(topic_id, candidate)| MirrorChange {
+                starts: later_starts(
+                    described.mirror(&candidate.name),
+                    starts.remove(&candidate.name).unwrap_or_default(),
+                ),
                 name: candidate.name,
                 topic_id,
                 ends: candidate.ends.into_iter().flatten().collect(),
@@ -94,6 +101,22 @@ impl Synchronizer {
         self.change(Action::CompletePromotion, changes.collect())
             .await
             .map(drop)
+    }
+
+    /// Shows the obstacles in the status, if there are any.
+    fn waits_for(&self, obstacles: Vec<Note>) -> bool {
+        let waits = !obstacles.is_empty();
+        if waits {
+            let kind = note::PROMOTION_WAITS;
+            self.set_notes(
+                kind,
+                obstacles.into_iter().map(|it| Note {
+                    kind: kind.into(),
+                    ..it
+                }),
+            );
+        }
+        waits
     }
 
     async fn candidates(&self) -> Result<(Candidates, ClusterMetadata), RoundError> {
@@ -117,7 +140,7 @@ impl Synchronizer {
         let originals = promoting.iter().filter_map(|(topic, mirror, ..)| {
             source::original(&metadata, &topic.name, mirror).ok()
         });
-        let mut ends = source_ends(self.running.client(), &originals.collect::<Vec<_>>()).await?;
+        let mut ends = source::ends(self.running.client(), &originals.collect::<Vec<_>>()).await?;
         let candidates = promoting.into_iter().map(|(topic, _, since_ms, quiet_ms)| {
             let (name, ends) = (
                 topic.name.to_string(),
@@ -172,40 +195,75 @@ impl Synchronizer {
     }
 }
 
-/// The partitions that do not have exactly the records of the source.
-fn obstacles(candidates: &Candidates, described: &DescribedLink) -> Vec<Note> {
-    let mirrors: BTreeMap<TopicId, _> = described
-        .topics
-        .iter()
-        .map(|it| (it.topic_id, it))
-        .collect();
-    let mut notes = Vec::new();
-    for (id, Candidate { name, ends, .. }) in candidates {
-        let mut add = |text: String| notes.push(Note::new(note::PROMOTION_WAITS, text).topic(name));
-        let Some(mirror) = mirrors
-            .get(id)
-            .filter(|it| it.partition_count as usize == ends.len())
-        else {
-            add(format!(
-                "Topic {name} is gone at the source, or has other partitions there."
-            ));
-            continue;
+/// What the source may have beside the records of the `promoting` topics, and the offsets that it has shown.
+fn unknown(inventory: &Inventory, link: &DescribedLink, promoting: &ClusterMetadata) -> Vec<Note> {
+    let mut notes = inventory.hidden_groups.clone();
+    if link.link.is_closing {
+        notes.extend_from_slice(&inventory.hidden_topics);
+        // A topic that was created in this round is not promoted with the others.
+        let is_included = |name: &str| {
+            link.mirror(name)
+                .is_some_and(|it| it.is_promoted() || promoting.topics.contains_key(name))
         };
-        for (number, end) in (0..).zip(ends) {
-            let progress = progress_of(mirror, number);
-            let doubt = progress
-                .filter(|it| it.is_stopped || !it.is_compared || Some(it.end) != *end)
-                .map(|it| {
-                    let problem = it
-                        .problem
-                        .as_deref()
-                        .unwrap_or("the source has not confirmed its last batch");
-                    format!("may differ from the source: {problem}")
-                });
-            if let Some(why) = shortfall(progress, *end).or(doubt) {
-                add(format!("Partition {name}-{number} {why}."));
-            }
+        let new = inventory
+            .topics()
+            .map(|it| &it.name)
+            .filter(|it| !is_included(it));
+        notes.extend(
+            new.map(|name| Note::warning(format!("Topic {name} is not copied yet.")).topic(name)),
+        );
+    }
+    for (name, group) in &inventory.groups.groups {
+        if group
+            .unstable
+            .iter()
+            .any(|topic| promoting.topics.contains_key(topic.as_str()))
+        {
+            notes.push(
+                Note::warning(format!(
+                    "A transaction with offsets of group {name} is open at the source."
+                ))
+                .group(name),
+            );
         }
     }
     notes
+}
+
+/// See [`MirrorChange::starts`].
+fn later_starts(mirror: Option<&DescribedMirror>, starts: Vec<Option<Offset>>) -> Vec<Offset> {
+    let own = |number| Some(mirror?.progress(number)?.start);
+    (0..)
+        .zip(starts)
+        .map(|(number, start)| start.filter(|_| start > own(number)).unwrap_or(0))
+        .collect()
+}
+
+/// The partitions of a topic that do not have exactly the records of the source, which has these `ends`.
+pub(crate) fn obstacles_of(
+    name: &str,
+    mirror: Option<&DescribedMirror>,
+    ends: &[Option<Offset>],
+) -> Vec<Note> {
+    let obstacle = |text: String| Note::new(note::PROMOTION_WAITS, text).topic(name);
+    let Some(mirror) = mirror.filter(|it| it.partition_count as usize == ends.len()) else {
+        return vec![obstacle(format!(
+            "Topic {name} is gone at the source, or has other partitions there."
+        ))];
+    };
+    let unequal = (0..).zip(ends).filter_map(|(number, end)| {
+        let progress = mirror.progress(number);
+        let doubt = progress
+            .filter(|it| it.is_stopped || !it.is_compared || Some(it.end) != *end)
+            .map(|progress| {
+                let problem = progress
+                    .problem
+                    .as_deref()
+                    .unwrap_or("the source has not confirmed its last batch");
+                format!("may differ from the source: {problem}")
+            });
+        let why = shortfall(progress, *end).or(doubt)?;
+        Some(obstacle(format!("Partition {name}-{number} {why}.")))
+    });
+    unequal.collect()
 }

@@ -1,61 +1,47 @@
 //! Follows the topics of the source: new topics and partitions, their keys, and records that arrive after a
 //! promotion.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{RoundError, Synchronizer};
-use crate::source;
+use crate::source::{self, TOPICS_AT_ONCE};
 use klamm_base::config::copied_keys::is_copied;
-use klamm_base::ids::{Offset, TopicPartition};
-use klamm_base::metadata::links::MirrorState;
 use klamm_base::metadata::{MetadataImage, ResourceType};
 use klamm_client::cluster::Topics;
 use klamm_client::configs::ConfigEntry;
+use klamm_client::link::inventory::Inventory;
 use klamm_client::metadata::Topic;
-use klamm_client::offsets::{IsolationLevel, OffsetSpec};
 use klamm_client::words::{list, plural};
-use klamm_client::{Client, ClusterMetadata, credentials};
-use klamm_network::connection::ClientError;
+use klamm_client::{ClusterMetadata, credentials};
 use klamm_protocol::links::{Action, MirrorChange, Note, Setting, note};
 
-/// For one request about keys. A round compares the keys of this many topics, so that its work is limited.
-const TOPICS_AT_ONCE: usize = 250;
 /// Partitions and keys in one change of the metadata.
 const RECORDS_AT_ONCE: usize = 4_000;
 const USERS_INTERVAL: Duration = Duration::from_secs(60);
+/// Each denial is a line in the source's log.
+const INVENTORY_INTERVAL: Duration = Duration::from_secs(30);
 const NAMED_USERS: usize = 20;
 
-/// The high watermarks of these topics, by partition; `None` where the source does not tell.
-pub(crate) async fn source_ends(
-    source: &Client,
-    topics: &[&Topic],
-) -> Result<HashMap<String, Vec<Option<Offset>>>, ClientError> {
-    let partitions = |topic: &Topic| {
-        let name: std::sync::Arc<str> = topic.name.as_str().into();
-        (0..topic.partitions.len() as i32)
-            .map(move |number| TopicPartition::new(name.clone(), number))
+pub(crate) fn name_is_taken(image: &MetadataImage, link: &str, name: &str) -> Note {
+    let leave_out = format!("it out with `klamm link alter {link} --exclude-topics`");
+    let text = match image.active_mirror(name) {
+        Some(other) => format!(
+            "Topic {name} is not copied, because it is a mirror of link {}. Leave {leave_out}.",
+            other.link
+        ),
+        None => format!(
+            "Topic {name} is not copied, because this cluster has a topic of that name. Save its records and delete it, or leave {leave_out}."
+        ),
     };
-    let wanted: Vec<_> = topics
-        .iter()
-        .flat_map(|it| partitions(it))
-        .map(|it| (it, OffsetSpec::Latest))
-        .collect();
-    if wanted.is_empty() {
-        return Ok(HashMap::new());
-    }
-    let found = source
-        .list_offsets(wanted, IsolationLevel::ReadUncommitted)
-        .await?;
-    let end = |partition| Some(found.get(&partition)?.ok()?.offset).filter(|end| *end >= 0);
-    Ok(topics
-        .iter()
-        .map(|it| (it.name.clone(), partitions(it).map(end).collect()))
-        .collect())
+    Note::new(note::TOPIC_NOT_COPIED, text).topic(name)
 }
 
 impl Synchronizer {
     pub(super) async fn follow_topics(&mut self) -> Result<(), RoundError> {
+        if self.next_inventory <= self.now() {
+            self.take_inventory().await?;
+        }
         let metadata = self.survey().await?;
         let image = self.image();
         let mirrors = image
@@ -85,6 +71,14 @@ impl Synchronizer {
         self.find_late_records(&metadata).await?;
         self.find_missing_users().await;
         Ok(())
+    }
+
+    pub(super) async fn take_inventory(&mut self) -> Result<Inventory, RoundError> {
+        let inventory = Inventory::read(self.running.client(), &self.running.link, &[]).await?;
+        self.next_inventory = self.now() + INVENTORY_INTERVAL;
+        self.set_notes(note::HIDDEN, inventory.hidden());
+        self.set_notes(note::WARNING, inventory.warnings.clone());
+        Ok(inventory)
     }
 
     /// Reads the source's topics, and creates the topics and partitions that are missing here.
@@ -127,23 +121,13 @@ impl Synchronizer {
                 }
                 None if !is_selected(name) => {}
                 None if own.is_none() && !is_closed => missing.push(topic),
-                None => {
-                    let leave_out =
-                        format!("it out with `klamm link alter {link} --exclude-topics`");
-                    let text = match image.active_mirror(name) {
-                        _ if is_closed => format!(
-                            "Topic {name} of the source is not copied, because the link is promoted. Move its producers, and use `klamm topic copy`."
-                        ),
-                        Some(other) => format!(
-                            "Topic {name} is not copied, because it is a mirror of link {}. Leave {leave_out}.",
-                            other.link
-                        ),
-                        None => format!(
-                            "Topic {name} is not copied, because this cluster has a topic of that name. Save its records and delete it, or leave {leave_out}."
-                        ),
-                    };
+                None if is_closed => {
+                    let text = format!(
+                        "Topic {name} of the source is not copied, because the link is promoted. Move its producers, and use `klamm topic copy`."
+                    );
                     notes.push(Note::new(note::TOPIC_NOT_COPIED, text).topic(name));
                 }
+                None => notes.push(name_is_taken(image, link, name)),
             }
         }
         (missing, notes)
@@ -162,7 +146,7 @@ impl Synchronizer {
                 .copied()
                 .filter(|it| image.topic(&it.name).is_none())
                 .collect();
-            let mut ends = source_ends(running.client(), &new).await?;
+            let mut ends = source::ends(running.client(), &new).await?;
             let (mut changes, mut records) = (Vec::new(), 0);
             for topic in some {
                 let entries = match described.remove(&topic.name) {
@@ -252,7 +236,7 @@ impl Synchronizer {
             .retain(|topic, _| image.active_mirror(topic).is_some());
         let notes = self.unsupported.iter().map(|(topic, settings)| {
             let text = format!(
-                "Topic {topic} is copied without {}, which klamm does not support.",
+                "Topic {topic} is copied without {}, which klamm does not support. Where that concerns deletion, it keeps its records.",
                 list(settings)
             );
             Note::new(note::UNSUPPORTED_KEYS, text).topic(topic)
@@ -266,8 +250,7 @@ impl Synchronizer {
     async fn find_late_records(&self, metadata: &ClusterMetadata) -> Result<(), RoundError> {
         let image = self.image();
         let promoted = image.topics_of_link(&self.running.name);
-        let promoted =
-            promoted.filter(|(_, it)| it.state == MirrorState::Promoted && !it.ends.is_empty());
+        let promoted = promoted.filter(|(_, it)| it.is_promoted());
         let promoted = promoted.filter_map(|(topic, mirror)| {
             Some((
                 source::original(metadata, &topic.name, mirror).ok()?,
@@ -275,30 +258,46 @@ impl Synchronizer {
             ))
         });
         let (topics, mirrors): (Vec<&Topic>, Vec<_>) = promoted.unzip();
-        let ends = source_ends(self.running.client(), &topics).await?;
+        let ends = source::ends(self.running.client(), &topics).await?;
         let forwarded = if self.running.link.forwards_writes {
             " Forwarded writes that were under way count too, although their producers have sent them again."
         } else {
             ""
         };
         let (mut all, mut notes) = (0i64, Vec::new());
+        let mut is_known = true;
         for (topic, mirror) in topics.into_iter().zip(mirrors) {
-            let ends = (0..).zip(ends.get(&topic.name).into_iter().flatten());
-            let late = ends.filter_map(|(number, end)| {
-                Some(((*end)? - mirror.end_of(number).unwrap_or(0)).max(0))
-            });
-            let late = late.fold(0, i64::saturating_add);
+            let is_forced = mirror.ends.is_empty();
+            let copied = if is_forced {
+                &mirror.forced_ends
+            } else {
+                &mirror.ends
+            };
+            let mut late = 0i64;
+            for (number, end) in ends.get(&topic.name).into_iter().flatten().enumerate() {
+                let own = Some(copied.get(number).copied().unwrap_or(0))
+                    .filter(|it| *it >= 0 && !copied.is_empty());
+                match end.zip(own) {
+                    Some((end, own)) => late = late.saturating_add((end - own).max(0)),
+                    None => is_known = false,
+                }
+            }
+            let when = if is_forced {
+                "the last one that was copied before the forced promotion"
+            } else {
+                "the promotion"
+            };
             if late > 0 {
                 all = all.saturating_add(late);
                 let text = format!(
-                    "The source got {} for topic {} after the promotion, which this cluster lacks. Move the producer that still writes there.{forwarded}",
+                    "The source got {} for topic {} after {when}, which this cluster lacks. Move the producer that still writes there.{forwarded}",
                     plural(late, "record"),
                     topic.name
                 );
                 notes.push(Note::new(note::LATE_RECORDS, text).topic(&topic.name));
             }
         }
-        self.report(|report| report.late_records = all);
+        self.report(|report| report.late_records = Some(all).filter(|it| is_known || *it > 0));
         self.set_notes(note::LATE_RECORDS, notes);
         Ok(())
     }

@@ -2,20 +2,19 @@
 
 use kafka_protocol::protocol::StrBytes;
 
-use super::differences::progress_of;
 use crate::Links;
-use crate::selection::Selection;
 use crate::source;
 use klamm_client::cluster::Topics;
 use klamm_client::link::groups::GroupOffsets;
-use klamm_protocol::links::{DescribedLink, DescribedMirror, GroupVerdict, Note, note};
+use klamm_client::link::selection::Selection;
+use klamm_protocol::links::{DescribedLink, GroupVerdict, Note, note};
 
 impl Links {
     pub(crate) async fn judge_group(&self, link: &DescribedLink, group: &str) -> GroupVerdict {
         match self.read_group(link, group).await {
             Ok((theirs, ours)) => judge(link, group, &theirs, &ours),
             Err(text) => GroupVerdict {
-                obstacles: vec![Note::new(note::WARNING, text)],
+                obstacles: vec![Note::warning(text)],
                 is_only_behind: false,
             },
         }
@@ -63,20 +62,13 @@ impl Links {
     }
 }
 
-fn mirror_of<'a>(link: &'a DescribedLink, topic: &str) -> Option<&'a DescribedMirror> {
-    let at = link
-        .topics
-        .binary_search_by(|it| it.name.as_str().cmp(topic));
-    Some(&link.topics[at.ok()?])
-}
-
 fn judge(
     link: &DescribedLink,
     group: &str,
     theirs: &GroupOffsets,
     ours: &GroupOffsets,
 ) -> GroupVerdict {
-    let note = |text: String| Note::new(note::WARNING, text);
+    let note = |text: String| Note::warning(text);
     let mut lasting = Vec::new();
     let mut passing = Vec::new();
     if theirs.has_members {
@@ -89,16 +81,16 @@ fn judge(
             "It has members in this cluster already, so its offsets no longer follow.".into(),
         ));
     }
-    if theirs.is_unstable {
+    if !theirs.unstable.is_empty() {
         passing.push(note(
             "A transaction with its offsets is open at the source.".into(),
         ));
     }
     for (at @ (topic, number), source_offset) in &theirs.offsets {
-        let mirror = mirror_of(link, topic);
+        let mirror = link.mirror(topic);
         let stored = ours.offsets.get(at);
         let is_copied = stored == Some(source_offset);
-        match mirror.map(|mirror| progress_of(mirror, *number).filter(|it| it.is_stopped)) {
+        match mirror.map(|mirror| mirror.progress(*number).filter(|it| it.is_stopped)) {
             None => lasting.push(
                 note(format!(
                     "It has offsets in topic {topic}, which the link does not copy."
@@ -113,7 +105,8 @@ fn judge(
                 let here = stored.map_or("none".into(), |it| it.0.to_string());
                 let end = mirror.and_then(|it| match it.is_promoted() {
                     true => it.ends.get(*number as usize).copied(),
-                    false => progress_of(it, *number)
+                    false => it
+                        .progress(*number)
                         .map(|it| it.source_end)
                         .filter(|end| *end >= 0),
                 });
@@ -136,8 +129,8 @@ fn judge(
     let only_here = ours
         .offsets
         .keys()
-        .filter(|at| !theirs.offsets.contains_key(*at) && !theirs.is_unstable);
-    for (topic, number) in only_here.filter(|(topic, _)| mirror_of(link, topic).is_some()) {
+        .filter(|at| !theirs.offsets.contains_key(*at) && theirs.unstable.is_empty());
+    for (topic, number) in only_here.filter(|(topic, _)| link.mirror(topic).is_some()) {
         let text = format!(
             "It has an offset in {topic}-{number} here, and none at the source. `klamm group delete-offsets` removes it."
         );

@@ -8,7 +8,7 @@
 
 use std::marker::PhantomData;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, split};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::ClientOptions;
 use super::address::Address;
@@ -45,6 +45,9 @@ const MAX_OWN_RESPONSE: usize = 4 << 20;
 /// supports.
 const API_VERSIONS: i16 = 4;
 
+/// Of a connection whose login is about to expire.
+const SHORTEST_USE: Duration = Duration::from_millis(50);
+
 /// A connection to a broker. Dropping it closes the socket.
 pub struct Connection {
     address: Address,
@@ -55,6 +58,8 @@ pub struct Connection {
     request_timeout: Duration,
     checks_responses: bool,
     versions: ServerVersions,
+    /// Shortly before its login expires.
+    replace_at: OnceLock<Instant>,
     outgoing: mpsc::Sender<Outgoing>,
     waiters: Arc<Waiters>,
     tasks: Subtasks<Option<Half>>,
@@ -224,9 +229,23 @@ impl Connection {
     }
 
     /// Whether further requests should use this connection. They should not if it has failed, if a request
-    /// has timed out, or if it has been silent since a caller stopped waiting.
+    /// has timed out, if it has been silent since a caller stopped waiting, or if it [expires](Self::expires_soon).
     pub fn is_usable(&self) -> bool {
-        self.waiters.is_usable()
+        self.waiters.is_usable() && !self.expires_soon()
+    }
+
+    /// The broker closes the connection at the first request after its login has expired (KIP-368). Earlier
+    /// requests still get their responses.
+    pub fn expires_soon(&self) -> bool {
+        self.replace_at
+            .get()
+            .is_some_and(|at| *at <= Instant::now())
+    }
+
+    pub(super) fn expire_after(&self, lifetime: Duration) {
+        if let Some(at) = Instant::now().checked_add((lifetime / 4 * 3).max(SHORTEST_USE)) {
+            let _ = self.replace_at.set(at);
+        }
     }
 
     /// Whether the broker has left a request unanswered. Another broker is then the better choice.
@@ -509,6 +528,7 @@ impl Parts<'_> {
             request_timeout: options.request_timeout,
             checks_responses: options.checks_responses,
             versions: ServerVersions::default(),
+            replace_at: OnceLock::new(),
             outgoing,
             waiters,
             tasks,

@@ -19,10 +19,10 @@ pub mod versions;
 mod waiters;
 
 pub use address::Address;
-pub use credentials::Credentials;
+pub use credentials::{Credentials, TokenProvider, TokenSource};
 pub use duplex::Duplex;
 pub use error::{ClientError, kafka_name};
 pub use exchange::{Connection, Started};
-pub use login::login_of;
+pub use login::{has_provider, login_of, token_file};
 pub use options::ClientOptions;
 pub use resolver::{NameService, Resolved, Resolver, SystemNames};

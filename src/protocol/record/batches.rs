@@ -23,7 +23,7 @@ pub enum MalformedBatch {
     TooSmall { claimed: i64 },
     #[error("a batch has the unknown format version {0}")]
     UnknownMagic(i8),
-    /// A message set from before Kafka 0.11. Kafka 4 does not read those either.
+    /// A message set from before Kafka 0.11. Clients [convert](super::legacy) those first.
     #[error("a message set has the format version {0}; only version 2 is supported")]
     LegacyMagic(i8),
 }

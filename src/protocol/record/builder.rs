@@ -3,7 +3,7 @@
 //!
 //! Invariants of the result:
 //! - `record_count` is the number of pushed records
-//! - `last_offset_delta = record_count − 1`, and offset deltas are contiguous from 0
+//! - `last_offset_delta = record_count − 1`, and offset deltas are contiguous from 0, unless offsets were skipped
 //! - `base_timestamp` is that of the first record
 //! - `max_timestamp` is the largest one, or the log append time
 //! - the checksum is correct
@@ -46,6 +46,8 @@ pub struct BatchBuilder {
     base_timestamp: TimestampMs,
     max_timestamp: TimestampMs,
     record_count: i32,
+    /// Offsets without a record.
+    skipped: i32,
     body: Vec<u8>,
 }
 
@@ -62,6 +64,7 @@ impl BatchBuilder {
             base_timestamp: NO_TIMESTAMP,
             max_timestamp: NO_TIMESTAMP,
             record_count: 0,
+            skipped: 0,
             body: Vec::new(),
         }
     }
@@ -92,7 +95,7 @@ impl BatchBuilder {
         }
         self.max_timestamp = self.max_timestamp.max(timestamp);
         let timestamp_delta = timestamp.wrapping_sub(self.base_timestamp);
-        let offset_delta = i64::from(self.record_count);
+        let offset_delta = i64::from(self.record_count + self.skipped);
 
         let (mut header_count, mut headers_len) = (0, 0);
         for (key, value) in headers.clone() {
@@ -120,6 +123,16 @@ impl BatchBuilder {
             put_bytes(out, value);
         }
         self.record_count += 1;
+    }
+
+    /// Gives the next record this offset delta. False if an earlier record has it, or it is too large.
+    pub(super) fn skip_to(&mut self, delta: i64) -> bool {
+        let is_free =
+            (i64::from(self.record_count + self.skipped)..i64::from(i32::MAX)).contains(&delta);
+        if is_free {
+            self.skipped = delta as i32 - self.record_count;
+        }
+        is_free
     }
 
     /// Adds a record without headers.
@@ -153,7 +166,7 @@ impl BatchBuilder {
             magic: MAGIC_V2,
             crc: 0,
             attributes: bits,
-            last_offset_delta: self.record_count - 1,
+            last_offset_delta: self.record_count + self.skipped - 1,
             base_timestamp: self.base_timestamp,
             max_timestamp: self.log_append_time.unwrap_or(self.max_timestamp),
             producer_id: self.producer.id,
@@ -170,6 +183,28 @@ impl BatchBuilder {
     pub fn codec(&self) -> Codec {
         self.compression.codec
     }
+}
+
+/// A batch without records that takes `count` offsets. Compaction leaves such batches, too.
+pub fn filler(base_offset: Offset, count: i32) -> Bytes {
+    assert!(count > 0, "a batch has at least one offset");
+    let mut header = BatchHeader {
+        base_offset,
+        batch_length: (HEADER_LEN - LOG_OVERHEAD) as i32,
+        leader_epoch: 0,
+        magic: MAGIC_V2,
+        crc: 0,
+        attributes: 0,
+        last_offset_delta: count - 1,
+        base_timestamp: NO_TIMESTAMP,
+        max_timestamp: NO_TIMESTAMP,
+        producer_id: NO_PRODUCER_ID,
+        producer_epoch: NO_PRODUCER_EPOCH,
+        base_sequence: NO_SEQUENCE,
+        record_count: 0,
+    };
+    header.crc = checksum_of(&header, &[]);
+    Bytes::copy_from_slice(&header.encode())
 }
 
 /// The CRC-32C of a batch whose header and body are separate.

@@ -64,6 +64,7 @@ pub(super) static RESPONSES: &[Body] = &[
         fixed(2), array(&[fixed(2 + 2 + 2)]), fixed(4).since(1), array(&[STRING, fixed(2 + 2)]).since(3).tagged(0),
         fixed(8).since(3).tagged(1), array(&[STRING, fixed(2 + 2)]).since(3).tagged(2), fixed(1).since(3).tagged(3),
     ]),
+    body(InitProducerId, 0..=5, 2, &[fixed(4 + 2 + 8 + 2)]),
     body(DescribeConfigs, 1..=4, 4, &[
         fixed(4),
         array(&[

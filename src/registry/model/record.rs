@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::content::{Content, Definition, Reference, Version};
 use super::contract::{Metadata, RuleSet, or_empty};
 use super::settings::{Config, Mode};
-use klamm_base::ids::TimestampMs;
+use klamm_base::ids::{Offset, TimestampMs};
 use klamm_schema::Format;
 
 const TENANT: &str = "default";
@@ -51,6 +51,9 @@ struct Key {
     magic: i32,
     #[serde(skip_serializing_if = "Option::is_none")]
     highest_id_of: Option<String>,
+    /// Only from Redpanda: the offset that the writer has expected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    seq: Option<Offset>,
 }
 
 /// The fields of all values but those of `CONFIG`.
@@ -185,7 +188,9 @@ impl Record {
                 timestamp,
             )?),
             ("DELETE_SUBJECT", Some(it)) => {
-                Self::DeleteSubject(subject, needed(it.version, "version")?)
+                // Redpanda deletes all versions.
+                let last = key.seq.map(|_| i32::MAX).or(it.version);
+                Self::DeleteSubject(subject, needed(last, "version")?)
             }
             ("CLEAR_SUBJECT", Some(_)) => Self::ClearSubject(subject),
             ("MODE", None) => Self::Mode(subject, None),
@@ -228,6 +233,12 @@ impl Value {
             timestamp,
         })
     }
+}
+
+/// Redpanda's registry ignores a value if another writer has taken its offset. A lower offset than expected is no
+/// race: the topic was copied without the gaps of compaction.
+pub fn has_lost_race(key: &[u8], offset: Offset) -> bool {
+    parse::<Key>(key).is_ok_and(|key| key.seq.is_some_and(|seq| seq < offset))
 }
 
 /// The subject and the id in a value that is otherwise unusable.

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::leader::Leader;
 use crate::model::keys::ForeignKeys;
 use crate::model::names::context_of;
-use crate::model::record::{Record, id_in};
+use crate::model::record::{Record, has_lost_race, id_in};
 use crate::model::state::State;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicId, TopicPartition};
@@ -196,6 +196,9 @@ impl Progress {
 
     fn apply_record(&mut self, record: &owned::Record) {
         let key = record.key.as_deref().unwrap_or_default();
+        if record.value.is_some() && has_lost_race(key, record.offset) {
+            return;
+        }
         let decoded = Record::decode(key, record.value.as_deref(), record.timestamp);
         if let Ok(Some(decoded)) = &decoded {
             self.view.keys.note(key, record.value.is_some(), decoded);

@@ -1,5 +1,6 @@
 //! Deletes the logs of partitions that this broker no longer hosts.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use tracing::{info, warn};
@@ -21,6 +22,36 @@ impl ReplicaManager {
         });
         self.delete_logs_of(partitions, now);
         topics.len()
+    }
+
+    /// Like [`Self::delete`], but sets the records aside. That includes logs that were found at the start.
+    pub fn delete_replaced(&self, ids: &HashSet<TopicId>, now: TimestampMs) {
+        let is_replaced = |log: &Log| log.topic_id().is_some_and(|id| ids.contains(&id));
+        let mut logs: Vec<Log> = (self.found.lock().extract_if(|_, log| is_replaced(log)))
+            .map(|(_, log)| log)
+            .collect();
+        for topic in ids.iter().filter_map(|id| self.stop_hosting(*id)) {
+            logs.extend(
+                topic
+                    .partitions()
+                    .into_iter()
+                    .flatten()
+                    .filter_map(|it| it.take_log()),
+            );
+            // Their files are renamed when the new topic needs the names.
+            Arc::make_mut(&mut self.offline.lock()).retain(|(id, _)| *id != topic.id);
+        }
+        let mut saved = Vec::new();
+        for log in logs {
+            match log.set_segments_aside(now) {
+                Ok(()) => saved.push(log),
+                Err(error) => {
+                    warn!(partition = %log.partition(), %error, "cannot set the records of a replaced topic aside; keeping its directory");
+                    self.found.lock().insert(log.partition().clone(), log);
+                }
+            }
+        }
+        self.delete_logs(saved, now);
     }
 
     fn stop_hosting(&self, id: TopicId) -> Option<Arc<HostedTopic>> {

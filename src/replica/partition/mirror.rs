@@ -15,6 +15,8 @@ use klamm_base::ids::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 use klamm_base::metadata::links::MirrorState;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::builder::filler;
+use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 use klamm_protocol::record::validate::Refusal;
 use klamm_storage::{AppendError, Log, ReadError};
 
@@ -121,6 +123,49 @@ impl Partition {
         raised.is_ok() && source_start <= offsets.high_watermark
     }
 
+    /// The offset below which the retention of the topic would delete the records; 0 if that is unknown.
+    pub fn expired_to(&self, now: TimestampMs) -> Offset {
+        self.state
+            .lock()
+            .log
+            .as_ref()
+            .map_or(0, |log| expired_to(log, now))
+    }
+
+    /// Batches without records, from the log end to the source's first offset. They abort the open transactions,
+    /// whose markers may be deleted. `None` if the log has to begin again instead.
+    pub fn batches_for_gap(&self, source_start: Offset, now: TimestampMs) -> Option<Bytes> {
+        let state = self.state.lock();
+        // The gap of a compacted log may have had tombstones.
+        let log = state
+            .log
+            .as_ref()
+            .filter(|log| !log.config().cleanup_compact)?;
+        let mut next = log.log_end_offset();
+        if expired_to(log, now).max(log.partition_start()) >= next {
+            return None;
+        }
+        let mut all = Vec::new();
+        for open in log.producers().ongoing() {
+            let entry = log.producers().entry(open.producer_id)?;
+            let marker = EndTransactionMarker {
+                result: TransactionResult::Abort,
+                coordinator_epoch: entry.coordinator_epoch.max(0),
+            };
+            let batch = marker.batch(entry.last_timestamp, open.producer_id, entry.epoch);
+            all.extend_from_slice(&next.to_be_bytes());
+            all.extend_from_slice(&batch[size_of::<Offset>()..]);
+            next += 1;
+        }
+        let left = i32::try_from(source_start - next)
+            .ok()
+            .filter(|it| *it >= 0)?;
+        if left > 0 {
+            all.extend_from_slice(&filler(next, left));
+        }
+        Some(all.into())
+    }
+
     /// For a batch that is about to be forwarded to the source: the offsets, and the first offset of the
     /// batch if it is a retry that the mirror already has.
     pub fn find_forwarded(&self, batch: &BatchHeader) -> Option<(MirrorOffsets, Option<Offset>)> {
@@ -159,6 +204,14 @@ impl State {
             is_under_min_isr: leadership.is_under_min_isr(self.min_insync_replicas()),
         })
     }
+}
+
+fn expired_to(log: &Log, now: TimestampMs) -> Offset {
+    // The records before the local ones may be in the bucket.
+    let retained = log.retained_from(now).ok();
+    retained
+        .filter(|it| *it > log.log_start_offset())
+        .unwrap_or(0)
 }
 
 /// Fails unless a client may write this batch to the log.

@@ -107,6 +107,15 @@ impl Log {
         {
             return Ok(None);
         }
+        Ok(Some(self.retained_from(now)?).filter(|expired| *expired > start))
+    }
+
+    /// The first offset that the retention of the topic would keep, even if this log does not apply it.
+    pub fn retained_from(&self, now: TimestampMs) -> Result<Offset, LogError> {
+        let start = self.log_start_offset();
+        if !self.config.cleanup_delete {
+            return Ok(start);
+        }
         let later = self.segments.iter().skip(1).map(|next| next.base_offset());
         let ends = later.chain([self.log_end_offset()]);
         let (mut size, mut expired) = (self.size(), start);
@@ -118,7 +127,7 @@ impl Log {
             }
             (size, expired) = (size - segment.size(), end);
         }
-        Ok((expired > start).then_some(expired))
+        Ok(expired.max(start))
     }
 
     /// Whether this log decides when its records have expired.

@@ -90,6 +90,19 @@ impl Log {
         step_aside(|| self.set_aside(0, 0, 0, now))
     }
 
+    /// Sets the records of a replaced topic aside. It takes whole segments, so that nothing is copied; the first one may
+    /// have deleted records.
+    pub fn set_segments_aside(&self, now: TimestampMs) -> Result<(), LogError> {
+        step_aside(|| {
+            self.set_aside_from(
+                self.segments[0].base_offset(),
+                0,
+                self.high_watermark(),
+                now,
+            )
+        })
+    }
+
     /// Sets aside the records from `target` on. The segments from the index `first_removed` on will
     /// be removed, and not cut.
     fn set_aside(
@@ -99,7 +112,18 @@ impl Log {
         high_watermark: Offset,
         now: TimestampMs,
     ) -> Result<(), LogError> {
-        let (from, end) = (target.max(self.log_start_offset()), self.log_end_offset());
+        let from = target.max(self.log_start_offset());
+        self.set_aside_from(from, first_removed, high_watermark, now)
+    }
+
+    fn set_aside_from(
+        &self,
+        from: Offset,
+        first_removed: usize,
+        high_watermark: Offset,
+        now: TimestampMs,
+    ) -> Result<(), LogError> {
+        let end = self.log_end_offset();
         if from >= end {
             return Ok(());
         }

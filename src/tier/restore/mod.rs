@@ -240,7 +240,8 @@ impl Plan {
                 })
                 .await;
             }
-            all.extend(progress.positions(topic, &ends));
+            let replaced = self.snapshot.image.links().replaced_by(topic.id);
+            all.extend(progress.positions(topic, replaced, &ends));
         }
         Ok(all)
     }

@@ -171,7 +171,12 @@ impl GroupProgress {
         }
     }
 
-    pub fn positions(self, topic: &TopicImage, ends: &Ends) -> Vec<GroupPosition> {
+    pub fn positions(
+        self,
+        topic: &TopicImage,
+        replaced: &[klamm_base::ids::TopicId],
+        ends: &Ends,
+    ) -> Vec<GroupPosition> {
         let position =
             |group: &str, is_share: bool, partition: i32, offset: Offset, metadata: &str| {
                 let folder = Folder {
@@ -191,7 +196,9 @@ impl GroupProgress {
                 .finish()
                 // At the restore point, the name may have belonged to an earlier topic.
                 .filter(|(key, value)| {
-                    *key.topic == *topic.name && same_topic(value.topic_id, topic.id)
+                    *key.topic == *topic.name
+                        && (same_topic(value.topic_id, topic.id)
+                            || replaced.contains(&value.topic_id))
                 })
                 .filter_map(|(key, it)| {
                     position(&key.group, false, key.partition, it.offset, &it.metadata)

@@ -6,10 +6,8 @@
 
 use bytes::Bytes;
 
-use klamm_base::ids::{NO_TIMESTAMP, Offset, ProducerId};
-use klamm_protocol::record::batch::{
-    BatchHeader, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2, checksum, increment_sequence,
-};
+use klamm_base::ids::{Offset, ProducerId};
+use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN, checksum, increment_sequence};
 use klamm_protocol::record::batches::{Batch, batches};
 use klamm_protocol::record::builder::{BatchBuilder, Producer};
 use klamm_protocol::record::compression::{Codec, with_decompressed};
@@ -103,28 +101,6 @@ fn builder_at(header: &BatchHeader, codec: Codec, offset: Offset) -> BatchBuilde
     builder
 }
 
-/// A batch without records, after which the log ends at `end`. Compaction leaves such batches, too.
-pub(super) fn filler(end: Offset) -> Bytes {
-    let header = BatchHeader {
-        base_offset: end - 1,
-        batch_length: (HEADER_LEN - LOG_OVERHEAD) as i32,
-        leader_epoch: 0,
-        magic: MAGIC_V2,
-        crc: 0,
-        attributes: 0,
-        last_offset_delta: 0,
-        base_timestamp: NO_TIMESTAMP,
-        max_timestamp: NO_TIMESTAMP,
-        producer_id: Producer::NONE.id,
-        producer_epoch: Producer::NONE.epoch,
-        base_sequence: Producer::NONE.base_sequence,
-        record_count: 0,
-    };
-    let mut batch = vec![0; HEADER_LEN];
-    seal(header, &mut batch);
-    batch.into()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -151,7 +127,11 @@ mod tests {
             batch(6, Codec::None),
         ]
         .concat();
-        let translated = [translate(&piece, 4).unwrap(), filler(12)].concat();
+        let translated = [
+            translate(&piece, 4).unwrap(),
+            klamm_protocol::record::builder::filler(11, 1),
+        ]
+        .concat();
         let found = batches(&translated).map(|batch| {
             let batch = batch.unwrap();
             batch.verify_checksum().unwrap();

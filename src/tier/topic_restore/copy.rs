@@ -21,6 +21,7 @@ use klamm_base::tasks::blocking;
 use klamm_client::Client;
 use klamm_client::link::groups::CopiedOffset;
 use klamm_network::connection::ClientError;
+use klamm_protocol::record::builder::filler;
 use klamm_replica::partition::{Acks, Awaited, MirrorOffsets, OffsetWatch, Partition};
 use klamm_replica::waiters::Signal;
 
@@ -109,7 +110,7 @@ impl Job {
         }
         if at.log_end < planned.end {
             at = self
-                .append(&partition, at, batches::filler(planned.end))
+                .append(&partition, at, filler(planned.end - 1, 1))
                 .await?;
         }
         await_replicas(&partition, at).await?;

@@ -90,19 +90,29 @@ def frameworks() -> str:
 
 def newer_streams() -> str:
     """The class path of the programs in `frameworks` with the newest Kafka Streams."""
-    folder, target = HERE.parent / "frameworks" / "newer-streams", CACHE / "newer-streams"
+    jars = _jars("the newer Kafka Streams", "newer-streams", KAFKA)
+    return f"{CACHE / 'frameworks' / 'classes'}:{jars}/*"
+
+
+def older_kafka() -> Path:
+    return _jars("the older Kafka and its ZooKeeper", "older-kafka", OLDER_KAFKA)
+
+
+def _jars(what: str, name: str, version: str) -> Path:
+    """The dependencies of a folder in `frameworks`."""
+    folder, target = HERE.parent / "frameworks" / name, CACHE / name
 
     def build():
         _maven(
             folder,
-            f"-Dkafka.version={KAFKA}",
+            f"-Dkafka.version={version}",
             f"-Doutput={target}",
             f"-DoutputDirectory={target}",
             "dependency:copy-dependencies",
         )
 
-    _stamped("the newer Kafka Streams", target, [folder / "pom.xml"], build, KAFKA)
-    return f"{CACHE / 'frameworks' / 'classes'}:{target}/*"
+    _stamped(what, target, [folder / "pom.xml"], build, version)
+    return target
 
 
 def go() -> Path:

@@ -1,10 +1,12 @@
 """Applications move from Kafka to klamm, and lose and repeat nothing."""
 
+import os
 from contextlib import closing
 from functools import partial
+from unittest.mock import patch
 
 import topics
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import ResourceType
 from patience import eventually
 from program import NEWER_STREAMS, WORK, Program
@@ -15,6 +17,7 @@ from .commands import (
     SOURCE,
     TARGET,
     Link,
+    answer,
     attempt,
     contains,
     create,
@@ -45,6 +48,56 @@ def streams(protocol: str) -> None:
     shop.order(ORDERS)
     shop.completes()
     shop.stop()
+    shop.check()
+
+
+def streams_failover() -> None:
+    """Streams has deleted its intermediate records at the source, and their offsets still wait."""
+    shop = Shop("failover", EXACTLY, "classic")
+    holder = Producer(
+        {"bootstrap.servers": SOURCE, "transactional.id": "holder", "transaction.timeout.ms": 600_000}
+    )
+    holder.init_transactions()
+    held = create("failover.held")
+
+    def inner() -> list[str]:
+        names = topics.names(SOURCE)
+        return [it for it in names if it.startswith(shop.name) and it.endswith("-repartition")]
+
+    def starts(at: str) -> dict[tuple[str, int], int]:
+        found = ((topic, answer("topic", "offsets", topic, at=at)) for topic in inner())
+        return {(topic, it["partition"]): it["earliest"] for topic, rows in found for it in rows}
+
+    with Link(shop.name) as link:
+        with patch.dict(os.environ, JAVA_TOOL_OPTIONS="-Dpurge.ms=200"):
+            shop.add_instance("kafka")
+        shop.order(ORDERS // 3)
+        shop.reaches(0.3)
+        eventually("offsets are copied", lambda: topics.committed(shop.name, TARGET))
+        # An open transaction holds back the offsets, as a lagging output does.
+        holder.begin_transaction()
+        holder.produce(held, "open")
+        holder.flush()
+        ends = {(it, n): end for it in inner() for n, end in topics.offsets(it).items()}
+        shop.order(ORDERS * 2 // 3)
+        eventually(
+            "Streams deletes newer records",
+            lambda: any(start > ends[at] for at, start in starts(SOURCE).items()),
+        )
+        link.reaches_the_end(f"{shop.name}.orders", *inner())
+        klamm("link", "promote", link.name, "--force")
+        Program.kill_all()
+        holder.abort_transaction()
+    offsets = topics.committed(shop.name, TARGET)
+    lost = {at: start for at, start in starts(TARGET).items() if start > offsets.get(at, start)}
+    equal({}, lost, "partitions that begin after the group's offset")
+    shop.use(TARGET)
+    shop.add_instance("klamm")
+    shop.order(ORDERS)
+    shop.completes()
+    shop.stop()
+    # The input after the copied offsets is processed again.
+    shop.guarantee = "at_least_once"
     shop.check()
 
 
@@ -125,6 +178,7 @@ def forwarded_writes() -> None:
 
 
 PROMISES = {f"streams-{protocol}": partial(streams, protocol) for protocol in PROTOCOLS} | {
+    "streams-failover": streams_failover,
     "consumer-group": consumer_group,
     "share-group": share_group,
     "forwarded-writes": forwarded_writes,

@@ -81,7 +81,7 @@ def deleted_topics() -> None:
         klamm("link", "promote", link.name, "--force", "--topics", deleted)
         topics.write(deleted, [("key", "value", 0)], TARGET)
         equal({0: 11}, topics.offsets(deleted, TARGET), "the end of the promoted topic")
-        klamm("topic", "delete", again)
+        klamm("link", "recopy", link.name, "--topics", again)
         link.reaches_the_end(again)
         equal(records(again, SOURCE), records(again, TARGET), "records of the second copy")
 

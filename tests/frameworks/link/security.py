@@ -181,9 +181,14 @@ def missing_rights() -> None:
     contains(rejection(*link.creation), "lacks WRITE")
     assert topic not in topics.names(TARGET), "a rejected link has created its topic"
 
+    unforwarded = [it for it in link.creation if it != "--forward-writes"]
+    for kind in ("topics", "groups"):
+        contains(attempt(*unforwarded, "--dry-run").stderr, f"all {kind} that match 'rights.*'")
+
     # The rights that the manual names are enough.
     klamm("consume", topic, "--group", "rights", "--from-beginning", "--exit-at-end", at=SOURCE)
     klamm("acl", "allow", "bob", "describe", "--group", "rights", at=SOURCE)
+    klamm("acl", "allow", "bob", "describe", "--cluster", at=SOURCE)
     klamm("acl", "allow", "bob", "write", topic, at=SOURCE)
     eventually("create accepts", lambda: attempt(*link.creation, "--dry-run").returncode == 0)
     with link:

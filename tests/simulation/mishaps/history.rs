@@ -170,6 +170,8 @@ pub struct LinkHistory {
     pub forced: BTreeSet<Topic>,
     /// The offsets of groups in the target, right after a forced promotion.
     pub offsets: Vec<(Register, Offset)>,
+    /// The copied records of the trimmed topic that the target had deleted by then.
+    pub deleted: std::ops::Range<Offset>,
     /// The topics that the source could not adopt later, and why.
     pub not_adopted: BTreeMap<Topic, String>,
 }

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::clients::application::APPLICATION;
+use super::clients::application;
 use super::clients::client::{Client, EARLIEST, Isolation, LATEST};
 use super::clients::groups::{GROUP, LATE_SHARE_GROUP, MOVING_GROUP, SHARE_GROUP, ShareMember};
 use super::clients::{admin, transactions};
@@ -135,7 +135,9 @@ async fn read_node(
     }
     if plan.has(Workload::Application) {
         let register = Register::ProcessedOffset;
-        client.look_up_offset(APPLICATION, register).await?;
+        client
+            .look_up_offset(application::group_of(plan), register)
+            .await?;
     }
     if plan.has(Workload::Settings) {
         admin::look_up_setting(client, address).await?;

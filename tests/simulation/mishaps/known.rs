@@ -366,6 +366,15 @@ fn plans_with_link() -> Vec<(Bug, Expected, Plan)> {
             ),
         ),
         (
+            Bug::DeletionsBeforeOffsets,
+            Expected(&["ProcessedOffset is * its input is deleted"]),
+            linked(
+                1,
+                &[Application, Deletions, Transactions],
+                &[&[Wait(2500), Link(ForcePromotion), Link(Visit(Side::Target))]],
+            ),
+        ),
+        (
             Bug::ClientCommitReplaced,
             Expected(&["MovedOffset is * after * was acknowledged"]),
             linked(1, &[], &[&[Link(MoveGroup), Wait(1500)]]),

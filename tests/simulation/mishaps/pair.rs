@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{swap, take};
 
-use super::clients::application::APPLICATION;
-use super::clients::client::{Client, Isolation, LATEST};
+use super::clients::application;
+use super::clients::client::{Client, EARLIEST, Isolation, LATEST};
 use super::clients::groups::{MOVING_GROUP, commit};
 use super::clients::{Clients, admin, links, transactions};
 use super::cluster::Cluster;
@@ -38,6 +38,8 @@ pub struct Pair {
     forced: BTreeSet<Topic>,
     /// The last offset that the moving group has committed.
     moved: Offset,
+    /// The first offset of the trimmed mirror, once it has records.
+    first_start: Offset,
 }
 
 impl Pair {
@@ -55,6 +57,7 @@ impl Pair {
             promoting_since: None,
             forced: BTreeSet::new(),
             moved: 0,
+            first_start: 0,
         }
     }
 
@@ -72,7 +75,25 @@ impl Pair {
             &client.wire.view,
             &client.recorder,
         ));
-        self.catch_up().await
+        self.catch_up().await?;
+        self.first_start = self.start_of_input().await?;
+        Ok(())
+    }
+
+    /// Of the mirror. 0 unless the application deletes its input.
+    async fn start_of_input(&mut self) -> Result<Offset, String> {
+        if application::group_of(&self.plan) != application::DELETER {
+            return Ok(0);
+        }
+        let list = async |it: &mut Client| {
+            it.list_offset(
+                Partition(Topic::Trimmed, 0),
+                Isolation::Uncommitted,
+                EARLIEST,
+            )
+            .await
+        };
+        ask(&mut self.other, "the mirror answers", list).await
     }
 
     pub async fn take(&mut self, step: Step) -> Result<(), String> {
@@ -307,7 +328,7 @@ impl Pair {
             )
         });
         let mut offsets = Vec::new();
-        for (register, group) in [(Register::ProcessedOffset, APPLICATION)]
+        for (register, group) in [(Register::ProcessedOffset, application::group_of(&self.plan))]
             .into_iter()
             .chain(transactional)
         {
@@ -317,7 +338,10 @@ impl Pair {
                 ask(&mut self.other, "offsets are read", read).await?,
             ));
         }
-        self.hand_over(Ending::SourceLost, since).offsets = offsets;
+        let deleted = self.first_start..self.start_of_input().await?;
+        let link = self.hand_over(Ending::SourceLost, since);
+        link.offsets = offsets;
+        link.deleted = deleted;
         self.start_clients().await
     }
 
@@ -346,6 +370,7 @@ impl Pair {
             caught_up: self.caught_up,
             forced: take(&mut self.forced),
             offsets: Vec::new(),
+            deleted: 0..0,
             not_adopted: BTreeMap::new(),
         });
         self.ended.last_mut().expect("added above")
@@ -368,30 +393,17 @@ impl Pair {
         let (client, request) = (self.link_client(), self.prepare_creation());
         let request = AlterLinksRequest {
             adopts: true,
+            recopies: true,
             ..request
         };
         let promoted = self.ended.last_mut().ok_or("nothing was promoted")?;
-        // A link cannot notice a difference in a batch that is deleted or compacted.
-        for topic in [Topic::Trimmed, Topic::Compacted] {
-            if promoted.forced.contains(&topic) {
-                delete_topic(&mut self.other, topic).await?;
-            }
-        }
         let adopt = async || {
             let response = links::send(&client, &request).await?;
-            for topic in self
-                .plan
-                .topics()
-                .into_iter()
-                .filter(|_| response.error_code != 0)
-            {
-                let mut notes = response.notes.iter();
+            for topic in self.plan.topics() {
+                let mut notes = response.notes.iter().filter(|it| it.group.is_none());
                 if let Some(note) = notes.find(|it| it.topic.as_deref() == Some(topic.name())) {
                     tracing::info!("not adopted: {}", note.text);
                     promoted.not_adopted.insert(topic, note.text.clone());
-                    delete_topic(&mut self.other, topic)
-                        .await
-                        .map_err(Failure::Other)?;
                 }
             }
             links::check_altered(&request, &response)

@@ -7,6 +7,12 @@ const MIRRORING: u64 = 0;
 const PROMOTING: u64 = 1;
 const PROMOTED: u64 = 2;
 
+mod tag {
+    pub const FORCED_ENDS: u64 = 0;
+    pub const REPLACED: u64 = 1;
+    pub const PURGED_TO: u64 = 2;
+}
+
 pub fn write_link(w: &mut Writer<'_>, link: &Link) {
     write_texts(w, &link.servers);
     w.str(&link.source_cluster_id);
@@ -59,10 +65,21 @@ pub fn write_mirror(w: &mut Writer<'_>, mirror: &MirrorTopic) {
         w.i64(stop.diverged_at);
         w.bool(stop.missed_tombstones);
     }
+    w.tagged(&[
+        (tag::FORCED_ENDS, !mirror.forced_ends.is_empty(), &|w| {
+            w.list(&mirror.forced_ends, |w, end| w.i64(*end))
+        }),
+        (tag::REPLACED, !mirror.replaced.is_empty(), &|w| {
+            w.list(&mirror.replaced, |w, id| w.uuid(*id))
+        }),
+        (tag::PURGED_TO, mirror.purged_to_ms != 0, &|w| {
+            w.i64(mirror.purged_to_ms)
+        }),
+    ]);
 }
 
 pub fn read_mirror(r: &mut Reader<'_>) -> Result<MirrorTopic, DecodeError> {
-    Ok(MirrorTopic {
+    let mut mirror = MirrorTopic {
         link: r.text()?,
         source_id: r.uuid()?,
         began_ms: r.i64()?,
@@ -77,7 +94,18 @@ pub fn read_mirror(r: &mut Reader<'_>) -> Result<MirrorTopic, DecodeError> {
         },
         ends: r.list(1, Reader::i64)?,
         stops: r.list(3, read_stop)?,
-    })
+        ..MirrorTopic::default()
+    };
+    r.tagged(|tag, field| {
+        match tag {
+            tag::FORCED_ENDS => mirror.forced_ends = field.list(1, Reader::i64)?,
+            tag::REPLACED => mirror.replaced = field.list(16, Reader::uuid)?,
+            tag::PURGED_TO => mirror.purged_to_ms = field.i64()?,
+            _ => {}
+        }
+        Ok(())
+    })?;
+    Ok(mirror)
 }
 
 fn read_stop(r: &mut Reader<'_>) -> Result<(i32, StoredStop), DecodeError> {

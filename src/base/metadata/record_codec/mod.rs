@@ -106,7 +106,6 @@ impl MetadataRecord {
             Self::MirrorTopic { topic_id, mirror } => framed(kind::MIRROR_TOPIC, &|w| {
                 w.uuid(*topic_id);
                 write_mirror(w, mirror);
-                w.tagged(&[]);
             }),
             Self::TopicRestore { topic_id, restore } => framed(kind::TOPIC_RESTORE, &|w| {
                 w.uuid(*topic_id);
@@ -280,10 +279,13 @@ impl MetadataRecord {
                 name: r.text()?,
                 link: r.option(read_link)?.map(Arc::new),
             },
-            kind::MIRROR_TOPIC => Self::MirrorTopic {
-                topic_id: r.uuid()?,
-                mirror: Arc::new(read_mirror(r)?),
-            },
+            kind::MIRROR_TOPIC => {
+                let record = Self::MirrorTopic {
+                    topic_id: r.uuid()?,
+                    mirror: Arc::new(read_mirror(r)?),
+                };
+                return finish(r, record);
+            }
             kind::TOPIC_RESTORE => Self::TopicRestore {
                 topic_id: r.uuid()?,
                 restore: Arc::new(TopicRestore::read(r)?),

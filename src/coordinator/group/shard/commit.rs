@@ -19,7 +19,6 @@ use kafka_protocol::protocol::StrBytes;
 use super::GroupShard;
 use super::group::Group;
 use crate::group::classic::{ClassicGroup, State};
-use crate::group::offsets::same_topic;
 use crate::group::record::offset::{OffsetCommitKey, OffsetCommitValue};
 use crate::group::record::{Record, STRING_MAX, fits, owned};
 use crate::group::request::Sender;
@@ -296,7 +295,7 @@ impl GroupShard {
             .committed()
             .get(group, commit.topic, commit.partition);
         // The offsets of a deleted topic may not be removed yet.
-        let stored = stored.filter(|it| same_topic(it.value.topic_id, commit.topic_id));
+        let stored = stored.filter(|it| self.counts_for(it, commit.topic_id));
         let is_pending = self
             .offsets
             .is_pending(group, commit.topic, commit.partition);

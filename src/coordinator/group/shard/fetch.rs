@@ -49,6 +49,21 @@ pub fn group_error(
 }
 
 impl GroupShard {
+    /// `topic_id` is that of a topic with the same name.
+    pub(super) fn counts_for(&self, committed: &Committed, topic_id: Uuid) -> bool {
+        let own = committed.value.topic_id;
+        same_topic(own, topic_id) || self.config.replaced_topics.contains(&own)
+    }
+
+    /// A topic that was copied again has new epochs. With a higher one, Java's consumer would get no records.
+    fn leader_epoch_of(&self, Committed { value, .. }: &Committed) -> i32 {
+        if self.config.replaced_topics.contains(&value.topic_id) {
+            -1
+        } else {
+            value.leader_epoch
+        }
+    }
+
     pub(super) fn fetch_offsets(
         &self,
         request: &OffsetFetchRequestGroup,
@@ -70,13 +85,15 @@ impl GroupShard {
                 if require_stable && self.offsets.is_pending(group, topic, partition) {
                     return no_offset(partition, Some(ErrorCode::UnstableOffsetCommit));
                 }
-                match committed.filter(|committed| same_topic(committed.value.topic_id, topic_id)) {
+                match committed.filter(|committed| self.counts_for(committed, topic_id)) {
                     None => no_offset(partition, None),
-                    Some(Committed { value, .. }) => OffsetFetchResponsePartitions::default()
-                        .with_partition_index(partition)
-                        .with_committed_offset(value.offset)
-                        .with_committed_leader_epoch(value.leader_epoch)
-                        .with_metadata(Some(value.metadata.clone())),
+                    Some(committed @ Committed { value, .. }) => {
+                        OffsetFetchResponsePartitions::default()
+                            .with_partition_index(partition)
+                            .with_committed_offset(value.offset)
+                            .with_committed_leader_epoch(self.leader_epoch_of(committed))
+                            .with_metadata(Some(value.metadata.clone()))
+                    }
                 }
             };
         let topics = match &request.topics {

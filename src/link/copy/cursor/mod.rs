@@ -49,6 +49,8 @@ pub struct Circumstances {
     /// `delete.retention.ms`, if the topic is compacted.
     pub tombstone_ms: Option<i64>,
     pub began_ms: TimestampMs,
+    /// See [`klamm_base::metadata::links::MirrorTopic::purged_to_ms`].
+    pub purged_to_ms: TimestampMs,
     pub now_ms: TimestampMs,
     /// See [`super::trouble::Trouble::is_suspect`].
     pub is_suspect: bool,
@@ -217,7 +219,7 @@ impl Cursor {
         let Some(first) = first_batch(records, last.base_offset)? else {
             return Ok(None);
         };
-        let is_known = first.header.base_offset == last.base_offset;
+        let is_known = first.header.base_offset <= last.last_offset();
         match likeness(last, &first.header, at.tombstone_ms.is_some()) {
             Likeness::Different => Err(differs),
             Likeness::Compacted if at.is_suspect => Err(differs),
@@ -274,10 +276,14 @@ impl Cursor {
     /// Compaction removes a tombstone some time after the older records of its key. The mirror keeps such a
     /// record for ever if it has copied it before that time, and the tombstone is older than that time.
     fn may_miss_tombstones(&self, at: Circumstances) -> bool {
-        let (Some(last), Some(kept_ms)) = (self.last, self.tombstone_ms) else {
+        let Some(last) = self.last else {
             return false;
         };
-        let is_old = |time: TimestampMs| at.now_ms.saturating_sub(time) > kept_ms;
+        let purged_to = self
+            .tombstone_ms
+            .map(|kept_ms| at.now_ms.saturating_sub(kept_ms));
+        let purged_to = purged_to.max(Some(at.purged_to_ms).filter(|it| *it > 0));
+        let is_old = |time: TimestampMs| Some(time) < purged_to;
         is_old(at.began_ms) && is_old(last.max_timestamp) && self.complete_at.is_none_or(is_old)
     }
 

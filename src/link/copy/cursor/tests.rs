@@ -8,6 +8,7 @@ const DAY: i64 = 86_400_000;
 const PLAIN: Circumstances = Circumstances {
     tombstone_ms: None,
     began_ms: 0,
+    purged_to_ms: 0,
     now_ms: 2 * DAY,
     is_suspect: false,
     missed_tombstones: false,

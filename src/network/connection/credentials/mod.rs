@@ -6,9 +6,11 @@
 
 mod mechanism;
 mod scram;
+pub(super) mod token;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
@@ -18,6 +20,8 @@ use uuid::Uuid;
 
 use self::mechanism::Mechanism;
 use self::scram::{Account, Scram};
+use self::token::Tokens;
+pub use self::token::{TokenProvider, TokenSource};
 use super::error::ClientError;
 use super::exchange::Connection;
 use klamm_base::ErrorCode;
@@ -42,7 +46,7 @@ pub struct Credentials {
 
 enum Proof {
     Password(Account),
-    Token(String),
+    Token(Tokens),
 }
 
 impl Credentials {
@@ -62,8 +66,13 @@ impl Credentials {
 
     /// A token for OAUTHBEARER.
     pub fn bearer_token(token: &str) -> Self {
+        Self::tokens(TokenSource::Fixed(token.to_owned()), Vec::new())
+    }
+
+    /// OAUTHBEARER, with extensions as `NAME=VALUE` (KIP-342).
+    pub fn tokens(source: TokenSource, extensions: Vec<String>) -> Self {
         Self {
-            proof: Arc::new(Proof::Token(token.to_owned())),
+            proof: Arc::new(Proof::Token(Tokens::new(source, extensions))),
             candidate: Arc::new(Mutex::new(Mechanism::OauthBearer)),
             named: Some(Mechanism::OauthBearer),
         }
@@ -97,7 +106,7 @@ impl Credentials {
                 let name = if account.is_token { TOKEN_ID } else { USER };
                 vec![(name, &*account.user), (SECRET, &*account.password)]
             }
-            Proof::Token(token) => vec![(SECRET, &**token)],
+            Proof::Token(tokens) => return tokens.texts(),
         };
         texts.extend(self.named.map(|mechanism| (MECHANISM, mechanism.name())));
         let owned = |(key, text): (&str, &str)| (key.to_owned(), text.to_owned());
@@ -107,6 +116,10 @@ impl Credentials {
     pub(super) fn from_texts<'a>(
         text: impl Fn(&str) -> Option<&'a str>,
     ) -> Result<Option<Self>, String> {
+        if text(MECHANISM) == Some(Mechanism::OauthBearer.name()) {
+            let (source, extensions) = token::from_texts(&text)?;
+            return Ok(Some(Self::tokens(source, extensions)));
+        }
         let Some(secret) = text(SECRET) else {
             return Ok(None);
         };
@@ -182,12 +195,17 @@ impl Credentials {
                 let message = format!("\0{user}\0{password}");
                 self.send(connection, message).await.map(drop)
             }
-            (Proof::Token(token), _) => {
-                let message = format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}");
-                let answer = self.send(connection, message).await?;
-                if answer.is_empty() {
+            (Proof::Token(tokens), _) => {
+                let message = tokens.message().await;
+                let message = message.map_err(|why| {
+                    self.refused(connection, ErrorCode::SaslAuthenticationFailed, Some(&why))
+                })?;
+                let answer = self.send(connection, message).await;
+                if answer.as_ref().is_ok_and(Bytes::is_empty) {
                     return Ok(());
                 }
+                tokens.doubt();
+                let answer = answer?;
                 // The answer is a reason, which the client must acknowledge (RFC 7628). The broker
                 // then refuses the login.
                 self.send(connection, "\u{1}".into()).await?;
@@ -201,6 +219,9 @@ impl Credentials {
     async fn send(&self, connection: &Connection, message: String) -> Result<Bytes, ClientError> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
         let answer = connection.send(&request).await?;
+        if answer.session_lifetime_ms > 0 {
+            connection.expire_after(Duration::from_millis(answer.session_lifetime_ms as u64));
+        }
         match ErrorCode::try_from_code(answer.error_code) {
             None => Ok(answer.auth_bytes),
             Some(code) => Err(self.refused(connection, code, answer.error_message.as_deref())),

@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, HOST, LOCATION};
+use hyper::header::{ACCEPT, LOCATION};
 use hyper::{Request, Response, Uri};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 
 use crate::http;
 use crate::security::tls::TlsClient;
@@ -85,22 +83,13 @@ impl Origin {
     }
 
     async fn get(&self, uri: &Uri) -> Result<Response<Incoming>, String> {
-        let host = uri.host().ok_or("the URL has no host")?;
-        let host = host.trim_matches(['[', ']']);
         let tls = match is_tls(uri) {
             true => Some(self.tls_client().await?),
             false => None,
         };
-        let port = uri.port_u16().unwrap_or(if is_tls(uri) { 443 } else { 80 });
-        let stream = TcpStream::connect((host, port)).await;
-        let stream = stream.map_err(|error| format!("cannot connect to {host}:{port}: {error}"))?;
-        let Some(tls) = tls else {
-            return send(stream, uri).await;
-        };
-        let stream = tls.connect(host, stream).await.map_err(|why| {
-            format!("no TLS with {host}:{port}: {why}; the option ssl.truststore.location in sasl.jaas.config names a private authority")
-        })?;
-        send(stream, uri).await
+        let accepted = "application/json, application/jwk-set+json, */*;q=0.1";
+        let request = Request::builder().header(ACCEPT, accepted);
+        http::send_to(uri, tls.as_ref(), request, Bytes::new()).await
     }
 
     /// Reads the stores each time, so that renewed ones apply.
@@ -115,7 +104,7 @@ impl Origin {
     }
 }
 
-fn read_file(path: &str) -> Result<Vec<u8>, String> {
+pub(crate) fn read_file(path: &str) -> Result<Vec<u8>, String> {
     let mut document = Vec::new();
     std::fs::File::open(path)
         .and_then(|file| file.take(SIZE as u64 + 1).read_to_end(&mut document))
@@ -159,27 +148,6 @@ fn redirected(from: &Uri, location: &str) -> Result<Uri, String> {
         Some("http" | "https") => Ok(target),
         _ => Err(unsupported.into()),
     }
-}
-
-async fn send<S>(stream: S, uri: &Uri) -> Result<Response<Incoming>, String>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let path = match uri.query() {
-        Some(query) => format!("{}?{query}", uri.path()),
-        None => uri.path().to_owned(),
-    };
-    let authority = uri.authority().map_or("", |authority| authority.as_str());
-    let request = Request::get(path)
-        .header(HOST, authority)
-        .header(
-            ACCEPT,
-            "application/json, application/jwk-set+json, */*;q=0.1",
-        )
-        .body(Bytes::new())
-        .map_err(|error| error.to_string())?;
-    let response = http::send(stream, request).await;
-    response.map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

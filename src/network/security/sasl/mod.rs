@@ -12,7 +12,7 @@ mod authentication;
 mod bearer;
 mod credential;
 mod delegation;
-mod download;
+pub(crate) mod download;
 mod exchange;
 mod failure;
 mod failures;

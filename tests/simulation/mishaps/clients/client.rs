@@ -299,8 +299,8 @@ impl Client {
 
     pub async fn committed_offset(&mut self, group: &'static str) -> Attempt<Offset> {
         let topic = OffsetFetchRequestTopic::default()
-            .with_name(topic_name(COMMITTED.0.name()))
-            .with_partition_indexes(vec![COMMITTED.1]);
+            .with_name(topic_name(input_of(group).0.name()))
+            .with_partition_indexes(vec![input_of(group).1]);
         let request = OffsetFetchRequest::default()
             .with_group_id(text(group).into())
             .with_topics(Some(vec![topic]))
@@ -356,4 +356,13 @@ pub fn records_of(batch: &DecodedBatch) -> impl Iterator<Item = (Offset, RecordI
         let id = String::from_utf8_lossy(header).parse().expect("a number");
         (record.offset, id)
     })
+}
+
+/// The partition in which a group commits.
+pub fn input_of(group: &str) -> Partition {
+    if group == super::application::DELETER {
+        Partition(Topic::Trimmed, 0)
+    } else {
+        COMMITTED
+    }
 }

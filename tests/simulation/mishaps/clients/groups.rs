@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use super::client::{COMMITTED, Client, batches, records_of};
+use super::client::{COMMITTED, Client, batches, input_of, records_of};
 use crate::mishaps::history::Register;
 use crate::mishaps::plan::{Partition, Topic};
 use crate::mishaps::wire::{Attempt, Coordinator, Failure, check, text, topic_in};
@@ -68,10 +68,10 @@ impl GroupMember {
 
 fn commit_request(group: &str, offset: Offset) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition::default()
-        .with_partition_index(COMMITTED.1)
+        .with_partition_index(input_of(group).1)
         .with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default()
-        .with_name(topic_name(COMMITTED.0.name()))
+        .with_name(topic_name(input_of(group).0.name()))
         .with_partitions(vec![partition]);
     OffsetCommitRequest::default()
         .with_group_id(text(group).into())

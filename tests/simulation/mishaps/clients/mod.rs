@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use self::application::Application;
+use self::application::{Application, DELETER};
 use self::client::{Client, Near, Recorder};
 use self::groups::{GroupMember, SHARE_GROUP, ShareMember};
 use self::records::IdempotentProducer;
@@ -169,7 +169,7 @@ impl Clients {
             | Workload::LongTransactions
             | Workload::ForwardedWrites => {}
             Workload::Application => {
-                let mut application = Application::new();
+                let mut application = Application::new(plan);
                 let round = async move |client: &mut Client| application.round(client).await;
                 // Slower than its input, so that a mirror has input whose output is still to come.
                 self.add(name, 250, round);
@@ -190,6 +190,7 @@ impl Clients {
             }
             Workload::DiskMoves => self.add(name, 300, admin::move_between_disks),
             Workload::Deletions => {
+                let is_input = application::group_of(plan) == DELETER;
                 let (mut epoch, has_link) = (0, plan.link.is_some());
                 let round = async move |client: &mut Client| {
                     // A mirror needs the controller to skip deleted records. On a busy machine, the next
@@ -197,7 +198,12 @@ impl Clients {
                     if has_link && client.recorder.now().as_secs() % 15 >= 10 {
                         return Ok(());
                     }
-                    records::delete_records(client, &mut epoch).await
+                    let limit = if is_input {
+                        client.committed_offset(DELETER).await? - 1
+                    } else {
+                        i64::MAX
+                    };
+                    records::delete_records(client, &mut epoch, limit).await
                 };
                 self.add(name, 400, round);
             }

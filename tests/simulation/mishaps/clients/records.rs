@@ -172,8 +172,12 @@ pub async fn lengthen(client: &mut Client, partition: Partition) -> Attempt<()> 
     Ok(())
 }
 
-/// Deletes all records but the last ones. `epoch` is that of the leader at the last deletion.
-pub async fn delete_records(client: &mut Client, epoch: &mut LeaderEpoch) -> Attempt<()> {
+/// Deletes the records below `limit`, but not the last ones. `epoch` is that of the leader at the last deletion.
+pub async fn delete_records(
+    client: &mut Client,
+    epoch: &mut LeaderEpoch,
+    limit: Offset,
+) -> Attempt<()> {
     let partition = Partition(Topic::Trimmed, 0);
     let (asked, (_, current)) = (client.recorder.now(), client.wire.view.leader(partition)?);
     let listing = client.list_offset(partition, Isolation::Uncommitted, EARLIEST);
@@ -183,7 +187,7 @@ pub async fn delete_records(client: &mut Client, epoch: &mut LeaderEpoch) -> Att
         client.record_lookup(Register::LogStartOffset, asked, start);
     }
     let listing = client.list_offset(partition, Isolation::Uncommitted, LATEST);
-    let offset = listing.await? - 5;
+    let offset = limit.min(listing.await? - 5);
     if offset <= start {
         return Ok(());
     }

@@ -143,7 +143,12 @@ impl Story<'_> {
     }
 
     fn promote(&mut self, promotion: LinkStep) {
-        if !self.random.chance(3) {
+        let diverges = promotion == ForcePromotion && self.random.chance(3);
+        if diverges {
+            // Each site then gets records at the same offsets.
+            self.add(&[CutLink]);
+            self.plan.steps.push(Step::Wait(500));
+        } else if !self.random.chance(3) {
             self.disturb();
         }
         if promotion == Promote {
@@ -160,7 +165,8 @@ impl Story<'_> {
         if self.phase == Phase::Promoted {
             self.episode();
         }
-        if self.random.chance(4) {
+        if diverges || self.random.chance(4) {
+            self.wait(2000);
             self.add(&[Adopt]);
             self.maybe(2, &[MoveGroup]);
         }

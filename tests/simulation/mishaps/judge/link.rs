@@ -166,6 +166,7 @@ impl Rules<'_> {
                     .map(|it| format!("{partition} on node {node}: {it}")),
             );
         }
+        violations.extend(self.deleted_input(target));
         violations.extend(self.needless_stops());
         violations.extend(self.needless_refusals(target));
         // A cluster that has lost metadata may assign a producer id again.
@@ -271,6 +272,23 @@ impl Rules<'_> {
         })
     }
 
+    /// After a forced promotion, the application finds the input from its offset on.
+    fn deleted_input(&self, target: &History) -> Option<String> {
+        let (_, offset) = self
+            .link
+            .offsets
+            .iter()
+            .find(|(it, _)| *it == Register::ProcessedOffset)?;
+        let deleted = &self.link.deleted;
+        let has_loss = self.source_may_have_lost() || may_have_lost(self.plan, target);
+        (!has_loss && deleted.start.max(*offset) < deleted.end).then(|| {
+            format!(
+                "ProcessedOffset is {offset}, but its input is deleted up to {}",
+                deleted.end
+            )
+        })
+    }
+
     /// The committed records that a group has written before it committed this offset, or with it.
     fn outputs_below(&self, register: Register, offset: Offset) -> Vec<RecordId> {
         let source = self.source.history;
@@ -313,11 +331,11 @@ impl Rules<'_> {
     /// After an ordinary promotion, the source has no record that the target lacks.
     fn needless_refusals(&self, target: &History) -> Vec<String> {
         let has_loss = self.source_may_have_lost() || may_have_lost(self.plan, target);
-        // The target may have deleted all common records, and a forwarded one may have arrived late.
+        // The target may have deleted or compacted the last common records, and a forwarded one may have arrived late.
         let is_needless = |topic: &Topic| {
             !has_loss
                 && !self.link.forced.contains(topic)
-                && !matches!(topic, Topic::Trimmed | Topic::Forwarded)
+                && !matches!(topic, Topic::Trimmed | Topic::Compacted | Topic::Forwarded)
         };
         (self.link.not_adopted.iter())
             .filter(|(topic, _)| is_needless(topic))

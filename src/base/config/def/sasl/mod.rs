@@ -67,6 +67,10 @@ keys! {
         /// The claim with the name of the user.
         "sasl.oauthbearer.sub.claim.name" = "sub" => sasl_oauthbearer_sub_claim_name: String
 
+        /// The token files that this node reads for [links](links.md#a-secured-source), as `file://` URLs. Whoever may
+        /// change links can have their contents sent to a server.
+        "sasl.oauthbearer.allowed.urls" = "" => sasl_oauthbearer_allowed_urls: Vec<String> { example("file:///run/secrets/kafka-token") }
+
         /// The secret that delegation tokens are made from (KIP-48). It must be the same on all
         /// nodes. Without it, there are no such tokens.
         "delegation.token.secret.key" = null => delegation_token_secret_key: Option<Password> { example("secret") }

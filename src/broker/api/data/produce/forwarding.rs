@@ -87,6 +87,15 @@ impl Produce {
     }
 }
 
+/// How long a request with this timeout may take.
+pub(super) fn patience(timeout: Duration, acks: Acks) -> Duration {
+    if acks == Acks::None {
+        LONGEST_WAIT
+    } else {
+        timeout.min(LONGEST_WAIT)
+    }
+}
+
 fn awaited(
     partition: Arc<Partition>,
     before: &MirrorOffsets,
@@ -107,9 +116,10 @@ pub(super) fn respond(
     produce: Produce,
     mut response: ProduceResponse,
 ) -> Reply<ProduceResponse> {
-    let deadline = Instant::now() + produce.timeout.min(LONGEST_WAIT);
+    let timeout = patience(produce.timeout, produce.acks);
+    let deadline = Instant::now() + timeout;
     let (session, version) = (cx.session.clone(), cx.version());
-    let stored = queue(&session, &produce.forwarded, deadline);
+    let stored = queue(&session, &produce, deadline - timeout / 2);
     let (acks, has_failed) = (produce.acks, produce.failed);
     let completed = async move {
         let places = produce.waiting.iter().map(|(place, _)| *place);
@@ -159,15 +169,20 @@ pub(super) fn respond(
 
 type Stored = oneshot::Receiver<Vec<Result<StoredAtSource, Refusal>>>;
 
-fn queue(session: &Session, forwarded: &[Forwarding], deadline: Instant) -> Stored {
+fn queue(session: &Session, produce: &Produce, deadline: Instant) -> Stored {
     let (reply, stored) = oneshot::channel();
     if let Some(links) = session.broker.front.links.get() {
         let queue = session.forwarding.get_or_init(&links.open_forwarding);
-        let batches = forwarded.iter().map(|it| it.batch.clone()).collect();
+        let batches = produce
+            .forwarded
+            .iter()
+            .map(|it| it.batch.clone())
+            .collect();
         // A full queue drops `reply`, and the producer tries again.
         let _ = queue.try_send(Forward {
             batches,
             deadline,
+            is_awaited: produce.acks != Acks::None,
             reply,
         });
     }

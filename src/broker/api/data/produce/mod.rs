@@ -11,7 +11,7 @@
 //! compression (KAFKA-18659). Kafka 4 removed their message formats.
 //!
 //! Steps:
-//! 1. Verify transactional batches ([`verification`]). The connection's next
+//! 1. Verify transactional batches ([`verification`]), or wait for a promotion ([`holding`]). The connection's next
 //!    request waits for this.
 //! 2. Validate each batch, without a lock. One with a schema that this node does not know is tried again
 //!    ([`unknown_schemas`]). The connection's next request waits for this, too.
@@ -21,6 +21,7 @@
 //! The order of appends is fixed before the connection's next request is handled.
 
 mod forwarding;
+mod holding;
 mod unknown_schemas;
 
 use std::sync::Arc;
@@ -78,6 +79,7 @@ pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
         return refuse(request, code);
     }
     match verification::needed(cx, &request) {
+        Ok(None) if holding::must_wait(cx, &request) => holding::write_later(cx, request, acks),
         Ok(None) => write_in_turn(cx, request, acks, Proofs::new()),
         Ok(Some(_)) if acks == Acks::None => {
             Reply::Close("a transaction cannot be produced with acks=0")

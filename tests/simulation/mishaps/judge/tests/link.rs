@@ -18,6 +18,7 @@ fn linked(topic: Topic, ending: Ending) -> (LinkHistory, History) {
         caught_up: at(0),
         forced: forced.into_iter().collect(),
         offsets: Vec::new(),
+        deleted: 0..0,
         not_adopted: Default::default(),
     };
     (link, history(topic))

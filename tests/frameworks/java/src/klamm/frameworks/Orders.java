@@ -82,6 +82,7 @@ public final class Orders {
         settings.put(StreamsConfig.DEFAULT_VALUE_SERDE_CLASS_CONFIG, Serdes.StringSerde.class);
         settings.put(StreamsConfig.STATESTORE_CACHE_MAX_BYTES_CONFIG, 0);
         settings.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, args[2].equals(StreamsConfig.EXACTLY_ONCE_V2) ? 200 : 2000);
+        settings.put(StreamsConfig.REPARTITION_PURGE_INTERVAL_MS_CONFIG, Long.getLong("purge.ms", 30_000));
         settings.put(StreamsConfig.consumerPrefix("auto.offset.reset"), "earliest");
         settings.put(StreamsConfig.GROUP_PROTOCOL_CONFIG, args[4]);
         if (args[4].equals("classic")) {

@@ -1,0 +1,67 @@
+//! `klamm schema copy`.
+
+use clap::Args;
+
+use crate::connect::{Connect, SourceRegistry};
+use crate::error::{CliError, Result};
+use crate::output::Format;
+use klamm_client::registry::Registry;
+use klamm_client::words::plural;
+
+#[derive(Args)]
+#[command(
+    after_help = "For a registry whose topic no link can copy, such as Confluent Cloud's. It copies all versions that the login can see, including soft-deleted ones, and the compatibility levels. Another run copies what is new.
+
+This registry then has the mode IMPORT: it serves the schemas, and refuses new ones, because the source may give their ids to others. When nothing registers at the source any more, run the command with --finish.
+
+Examples:
+  klamm schema copy --from https://registry.example --from-user KEY --from-password-file secret.txt
+  klamm schema copy --from http://old.example:8081 --finish"
+)]
+pub struct Copy {
+    #[command(flatten)]
+    source: SourceRegistry,
+    /// After a complete copy, let this registry accept new schemas
+    #[arg(long)]
+    finish: bool,
+    /// Count the versions to copy; change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+impl Copy {
+    pub async fn run(self, connect: &Connect, registry: &Registry, format: Format) -> Result {
+        let contents = self
+            .source
+            .open(connect)?
+            .contents()
+            .await
+            .map_err(|error| {
+                CliError::failed_with_tip(
+                    format!("the source: {error}"),
+                    "--from has its URL, and --from-user and --from-password-file its login",
+                )
+            })?;
+        let copied = registry.import(&contents, self.dry_run).await?;
+        if !copied.failures.is_empty() {
+            return Err(CliError::Several {
+                message: "the copy is not complete, and this registry stays in the mode IMPORT".into(),
+                items: copied.failures,
+                tip: Some("`klamm schema delete --permanent` frees ids and versions here; then run the command again".into()),
+            });
+        }
+        if self.finish && !self.dry_run {
+            registry.set_mode("READWRITE").await?;
+        }
+        format.print(&copied, || {
+            let count = format!("{} of {}", copied.new_versions, plural(copied.versions as i64, "version"));
+            if self.dry_run {
+                format!("Would copy {count}.\n")
+            } else if self.finish {
+                format!("Copied {count}. This registry has all of them, and accepts new schemas.\n")
+            } else {
+                format!("Copied {count}. This registry has all of them, and refuses new schemas until a run with --finish.\n")
+            }
+        })
+    }
+}

@@ -1,0 +1,224 @@
+//! What a source has of the topics and groups of a link, and what the login cannot see. All commands about links judge by
+//! it.
+//!
+//! Kafka leaves out of its lists what a user may not describe. With DESCRIBE on the cluster, its log directories and
+//! ListGroups still have all names. Otherwise, a question about an example shows whether the rights cover a pattern.
+//!
+//! Invariant: without notes and warnings, the inventory is complete.
+
+use std::collections::{BTreeMap, HashMap};
+
+use futures_util::future::join_all;
+
+use super::groups::AllOffsets;
+use super::selection::{Selection, examples};
+use super::source::{self, SourceError};
+use crate::cluster::Topics;
+use crate::log_dirs::{Dir, dirs_of};
+use crate::metadata::Topic;
+use crate::{Client, ClusterMetadata};
+use klamm_base::ErrorCode;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::links::Link;
+use klamm_network::connection::ClientError;
+use klamm_protocol::links::{Note, note};
+
+pub struct Inventory {
+    /// With all topics that the login can see.
+    pub metadata: ClusterMetadata,
+    selected: Vec<String>,
+    /// The bytes of one replica, by topic. `None` if the source does not tell.
+    pub sizes: Option<HashMap<String, i64>>,
+    pub groups: AllOffsets,
+    /// While either has a note, no copy counts as complete.
+    pub hidden_topics: Vec<Note>,
+    pub hidden_groups: Vec<Note>,
+    pub warnings: Vec<Note>,
+}
+
+impl Inventory {
+    /// `only` has patterns for a part of the link's topics, or none for all.
+    pub async fn read(source: &Client, link: &Link, only: &[String]) -> Result<Self, SourceError> {
+        let metadata = source::metadata(source, link, Topics::All).await?;
+        let topics = Selection::of_topics(&link.topics).map_err(SourceError::Patterns)?;
+        let part = Selection::of_mirrors(only).map_err(SourceError::Patterns)?;
+        let groups = Selection::of_groups(&link.groups).map_err(SourceError::Patterns)?;
+        let [in_link, in_part, is_wanted] = [&topics, &part, &groups].map(Selection::test);
+        let is_selected = |name: &str| in_link(name) && in_part(name);
+        let mut inventory = Self {
+            selected: metadata
+                .topics
+                .keys()
+                .filter(|it| is_selected(it))
+                .cloned()
+                .collect(),
+            sizes: sizes(source, &metadata).await,
+            groups: source.await_offsets_of_groups(&is_wanted).await?,
+            hidden_topics: Vec::new(),
+            hidden_groups: Vec::new(),
+            warnings: passed_over(&metadata, link, &|it| in_part(it) && !in_link(it)),
+            metadata,
+        };
+        if inventory.sizes.is_some() {
+            inventory.find_hidden_topics(source, &is_selected).await?;
+        } else {
+            inventory.try_examples(source, link, only).await?;
+        }
+        inventory.hidden_groups.extend(inventory.groups.denied.iter().map(|name| {
+            hidden(format!("The login may not describe group {name} at the source. Give it the right DESCRIBE, or leave the group out with --exclude-groups.")).group(name)
+        }));
+        Ok(inventory)
+    }
+
+    /// Those that the link has to copy.
+    pub fn topics(&self) -> impl Iterator<Item = &Topic> {
+        self.selected.iter().map(|name| &self.metadata.topics[name])
+    }
+
+    pub fn hidden(&self) -> impl Iterator<Item = Note> {
+        self.hidden_topics
+            .iter()
+            .chain(&self.hidden_groups)
+            .cloned()
+    }
+
+    async fn find_hidden_topics(
+        &mut self,
+        source: &Client,
+        is_selected: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<(), ClientError> {
+        let stored = self
+            .sizes
+            .iter()
+            .flat_map(HashMap::keys)
+            .map(String::as_str);
+        let unlisted: Vec<&str> = stored
+            .filter(|it| !self.metadata.topics.contains_key(*it) && is_selected(it))
+            .collect();
+        // Others were created or deleted a moment ago.
+        for name in denied_topics(source, &unlisted).await? {
+            let text = format!(
+                "The login may not describe topic {name} at the source. Give it the rights READ and DESCRIBE_CONFIGS, or leave the topic out with --exclude-topics."
+            );
+            self.hidden_topics.push(hidden(text).topic(&name));
+        }
+        Ok(())
+    }
+
+    async fn try_examples(
+        &mut self,
+        source: &Client,
+        link: &Link,
+        only: &[String],
+    ) -> Result<(), ClientError> {
+        self.hidden_topics = uncovered_topics(source, &link.topics.included).await?;
+        // A part is complete if the rights cover either list of patterns.
+        if !self.hidden_topics.is_empty() && !only.is_empty() {
+            self.hidden_topics = uncovered_topics(source, only).await?;
+        }
+        let patterns = by_example(&link.groups.included);
+        let names: Vec<&str> = patterns.keys().map(String::as_str).collect();
+        let denied = source.denied_groups(&names).await?;
+        self.hidden_groups.extend(
+            denied
+                .iter()
+                .filter_map(|it| patterns.get(it.as_str()))
+                .map(|it| uncovered("groups", it)),
+        );
+        if self.hidden().next().is_none() {
+            self.warnings.push(Note::warning(
+                "The source does not show its log directories, which needs the right DESCRIBE on its cluster. So its size is unknown, and rules for single topics or groups may hide them.",
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Warnings about topics that match, and are left out for their prefix.
+fn passed_over(
+    metadata: &ClusterMetadata,
+    link: &Link,
+    is_left_out: &dyn Fn(&str) -> bool,
+) -> Vec<Note> {
+    let all = Selection::of_all_topics(&link.topics).expect("the patterns were compiled before");
+    let matches = all.test();
+    let topics = metadata
+        .topics
+        .values()
+        .filter(|it| !it.internal && is_left_out(&it.name) && matches(&it.name));
+    let notes = topics.map(|Topic { name, .. }| {
+        Note::warning(format!("Topic {name} is not copied, because its name begins with __. Add the name to --topics or to --exclude-topics.")).topic(name)
+    });
+    notes.collect()
+}
+
+fn by_example(patterns: &[String]) -> BTreeMap<String, &str> {
+    patterns
+        .iter()
+        .flat_map(|pattern| examples(pattern).map(|it| (it, pattern.as_str())))
+        .collect()
+}
+
+async fn uncovered_topics(source: &Client, patterns: &[String]) -> Result<Vec<Note>, ClientError> {
+    let patterns = by_example(patterns);
+    let names: Vec<&str> = patterns.keys().map(String::as_str).collect();
+    let denied = denied_topics(source, &names).await?;
+    Ok(denied
+        .iter()
+        .filter_map(|it| patterns.get(it))
+        .map(|it| uncovered("topics", it))
+        .collect())
+}
+
+async fn denied_topics(source: &Client, names: &[&str]) -> Result<Vec<String>, ClientError> {
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let topics = source
+        .metadata(Topics::Named(names), false)
+        .await?
+        .topics
+        .into_values();
+    Ok(topics
+        .filter(|it| it.error == Some(ErrorCode::TopicAuthorizationFailed))
+        .map(|it| it.name)
+        .collect())
+}
+
+fn uncovered(kind: &str, pattern: &str) -> Note {
+    hidden(format!(
+        "The login may not describe all {kind} that match '{pattern}', so the source may have more. Give it the right DESCRIBE on them or on the cluster, or narrow --{kind}."
+    ))
+}
+
+fn hidden(text: String) -> Note {
+    Note::new(note::HIDDEN, text)
+}
+
+/// The bytes of each topic, with the largest replica of each partition.
+async fn sizes(source: &Client, metadata: &ClusterMetadata) -> Option<HashMap<String, i64>> {
+    let dirs = all_dirs(source, metadata.brokers.keys().copied())
+        .await
+        .filter(|dirs| !dirs.is_empty())?;
+    let mut largest = HashMap::new();
+    for (partition, bytes) in dirs.iter().flat_map(Dir::replicas) {
+        let known: &mut i64 = largest.entry(partition).or_default();
+        *known = bytes.max(*known);
+    }
+    let mut sizes = HashMap::new();
+    for (partition, bytes) in largest {
+        let sum: &mut i64 = sizes.entry(partition.topic.to_string()).or_default();
+        *sum = sum.saturating_add(bytes);
+    }
+    Some(sizes)
+}
+
+/// `None` unless all brokers answer.
+pub async fn all_dirs(
+    client: &Client,
+    brokers: impl Iterator<Item = BrokerId>,
+) -> Option<Vec<Dir>> {
+    let answers = join_all(brokers.map(|id| dirs_of(client, id, None))).await;
+    let answers: Vec<Vec<Dir>> = answers.into_iter().collect::<Result<_, _>>().ok()?;
+    Some(answers.into_iter().flatten().collect())
+}

@@ -1,0 +1,220 @@
+//! Copies one registry into another through their APIs, with the same ids and versions.
+//!
+//! Invariant: nothing that the target has is replaced, so a copy can be repeated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::try_join_all;
+use hyper::Method;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use super::calls::{config_path, encoded, optional};
+use super::{Registered, Registry, RegistryError};
+
+const SUBJECTS_AT_ONCE: usize = 8;
+/// The fields of a version that an import takes.
+const FIELDS: [&str; 7] = [
+    "id",
+    "version",
+    "schemaType",
+    "schema",
+    "references",
+    "metadata",
+    "ruleSet",
+];
+
+type Result<T> = std::result::Result<T, RegistryError>;
+type Object = Map<String, Value>;
+/// A subject and the number of a version.
+type Name = (String, i32);
+
+/// All that a registry shows to a login.
+#[derive(Default)]
+pub struct Contents {
+    versions: BTreeMap<Name, Object>,
+    soft_deleted: BTreeSet<Name>,
+    /// By subject; `None` for the whole registry.
+    configs: BTreeMap<Option<String>, Object>,
+}
+
+#[derive(Default, Serialize)]
+pub struct Copied {
+    /// Of the source.
+    pub versions: usize,
+    /// Those that the target lacked.
+    pub new_versions: usize,
+    pub failures: Vec<String>,
+}
+
+impl Registry {
+    pub async fn contents(&self) -> Result<Contents> {
+        // Some registries list other contexts only with this prefix, and some take it literally.
+        let mut subjects: BTreeSet<String> = self
+            .get("/subjects?deleted=true&subjectPrefix=%3A*%3A")
+            .await?;
+        subjects.extend(self.subjects(true).await?);
+        let mut all = Contents::default();
+        all.configs.insert(None, self.get("/config").await?);
+        for some in Vec::from_iter(subjects).chunks(SUBJECTS_AT_ONCE) {
+            for part in try_join_all(some.iter().map(|it| self.contents_of(it))).await? {
+                all.versions.extend(part.versions);
+                all.soft_deleted.extend(part.soft_deleted);
+                all.configs.extend(part.configs);
+            }
+        }
+        Ok(all)
+    }
+
+    async fn contents_of(&self, subject: &str) -> Result<Contents> {
+        let mut contents = Contents::default();
+        // In this order, a version that is registered in between does not look deleted.
+        let numbers = self.versions(subject, true).await?;
+        let live = optional(self.versions(subject, false).await)?.unwrap_or_default();
+        for number in numbers {
+            let mut fields: Object = self
+                .get(&format!(
+                    "/subjects/{}/versions/{number}?deleted=true",
+                    encoded(subject)
+                ))
+                .await?;
+            fields.retain(|name, value| FIELDS.contains(&&**name) && !value.is_null());
+            let name = (subject.to_owned(), number);
+            contents
+                .soft_deleted
+                .extend((!live.contains(&number)).then(|| name.clone()));
+            contents.versions.insert(name, fields);
+        }
+        let config = optional(self.get(&config_path(Some(subject))).await)?;
+        contents
+            .configs
+            .extend(config.map(|it| (Some(subject.to_owned()), it)));
+        Ok(contents)
+    }
+
+    /// Leaves this registry in the mode IMPORT, so that it gives out no id that the source may still use.
+    pub async fn import(&self, source: &Contents, is_dry_run: bool) -> Result<Copied> {
+        let own = self.contents().await?;
+        let mut copied = Copied {
+            versions: source.versions.len(),
+            new_versions: source
+                .versions
+                .keys()
+                .filter(|it| !own.versions.contains_key(it))
+                .count(),
+            failures: Vec::new(),
+        };
+        if is_dry_run {
+            return Ok(copied);
+        }
+        self.set_mode("IMPORT").await?;
+        let is_known = |name: &Name| {
+            let [ours, theirs] = [&own, source].map(|it| {
+                it.versions
+                    .get(name)
+                    .map(|it| (it.get("id"), it.get("schema")))
+            });
+            ours == theirs
+                && (source.soft_deleted.contains(name) || !own.soft_deleted.contains(name))
+        };
+        let failed = self
+            .import_versions(
+                source,
+                source.versions.keys().filter(|it| !is_known(it)).collect(),
+            )
+            .await?;
+        let mut deleted: Vec<&Name> = source.soft_deleted.iter().collect();
+        deleted.retain(|it| {
+            !(failed.contains_key(it) || is_known(it) && own.soft_deleted.contains(it))
+        });
+        // A schema usually has a higher id than those that it refers to.
+        deleted.sort_by_key(|it| source.id_of(it));
+        for (subject, number) in deleted.into_iter().rev() {
+            let refusal = refusal(optional(self.delete(subject, Some(*number), false).await))?;
+            copied.failures.extend(refusal.map(|why| {
+                format!("Version {number} of {subject} is not deleted as at the source: {why}")
+            }));
+        }
+        for (subject, config) in source
+            .configs
+            .iter()
+            .filter(|(subject, it)| own.configs.get(subject) != Some(it))
+        {
+            let refusal = refusal(self.set_config(subject.as_deref(), config.clone()).await)?;
+            copied.failures.extend(refusal.map(|why| {
+                format!(
+                    "The config of {}: {why}",
+                    subject.as_deref().unwrap_or("the registry")
+                )
+            }));
+        }
+        copied.failures.extend(
+            failed
+                .iter()
+                .map(|((subject, number), why)| format!("Version {number} of {subject}: {why}")),
+        );
+        Ok(copied)
+    }
+
+    /// Returns the reasons for those that were refused. A version may refer to one that comes later.
+    async fn import_versions<'a>(
+        &self,
+        source: &Contents,
+        mut left: Vec<&'a Name>,
+    ) -> Result<BTreeMap<&'a Name, String>> {
+        left.sort_by_key(|it| source.id_of(it));
+        loop {
+            let mut failed = BTreeMap::new();
+            for name in &left {
+                let target = format!("/subjects/{}/versions?normalize=false", encoded(&name.0));
+                let answer: Result<Registered> = self.post(&target, &source.versions[name]).await;
+                let other = answer
+                    .as_ref()
+                    .ok()
+                    .filter(|it| Some(it.id.into()) != source.id_of(name));
+                let other = other.map(|it| format!("it has the id {} here", it.id));
+                failed.extend(refusal(answer)?.or(other).map(|why| (*name, why)));
+            }
+            if failed.len() == left.len() {
+                return Ok(failed);
+            }
+            left.retain(|it| failed.contains_key(it));
+        }
+    }
+
+    /// Also if the registry has schemas.
+    pub async fn set_mode(&self, mode: &str) -> Result<()> {
+        self.change(
+            Method::PUT,
+            "/mode?force=true",
+            json!({ "mode": mode }).to_string().into(),
+        )
+        .await
+    }
+
+    async fn set_config(&self, subject: Option<&str>, mut config: Object) -> Result<()> {
+        if let Some(level) = config.remove("compatibilityLevel") {
+            config.insert("compatibility".into(), level);
+        }
+        self.change(
+            Method::PUT,
+            &config_path(subject),
+            Value::from(config).to_string().into(),
+        )
+        .await
+    }
+}
+
+impl Contents {
+    fn id_of(&self, name: &Name) -> Option<i64> {
+        self.versions[name].get("id")?.as_i64()
+    }
+}
+
+/// A refusal concerns one item. Other errors end the copy.
+fn refusal<T>(answer: Result<T>) -> Result<Option<String>> {
+    match answer {
+        Err(error @ RegistryError::Refused { status: ..500, .. }) => Ok(Some(error.to_string())),
+        other => other.map(|_| None),
+    }
+}

@@ -1,0 +1,257 @@
+//! The tokens of OAUTHBEARER: a fixed one, a file that another program renews, or a provider that gives them for client
+//! credentials (RFC 6749, section 4.4).
+//!
+//! Invariant: no error shows a token or a secret.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use hyper::{Request, StatusCode, Uri};
+use parking_lot::Mutex;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+use tokio::time::{Instant, timeout};
+
+use super::{MECHANISM, Mechanism, SECRET};
+use crate::http;
+use crate::security::sasl::download::read_file;
+use crate::security::tls::TlsClient;
+use klamm_base::base64;
+use klamm_base::tasks::blocking;
+
+// The names of the texts. Links store them.
+pub(crate) const FILE: &str = "sasl.token.file";
+pub(crate) const URL: &str = "sasl.token.url";
+const CLIENT_ID: &str = "sasl.client.id";
+const CLIENT_SECRET: &str = "sasl.client.secret";
+const SCOPE: &str = "sasl.scope";
+const EXTENSIONS: &str = "sasl.extensions";
+/// Comes before the names for the provider's TLS.
+const PROVIDER: &str = "provider.";
+
+/// Between the fields of a message (RFC 7628).
+const SEPARATOR: &str = "\u{1}";
+const PATIENCE: Duration = Duration::from_secs(8);
+/// Between two requests to the provider after a failure.
+const PAUSE: Duration = Duration::from_secs(1);
+const ANSWER_BYTES: usize = 1 << 20;
+/// In seconds, for a provider that does not tell.
+const USUAL_LIFETIME: u32 = 60;
+
+pub enum TokenSource {
+    Fixed(String),
+    /// It is read for each login. `token` is what it had at first.
+    File {
+        path: String,
+        token: String,
+    },
+    Provider(Box<TokenProvider>),
+}
+
+pub struct TokenProvider {
+    pub url: String,
+    /// Set if the URL begins with `https`.
+    pub tls: Option<TlsClient>,
+    pub client_id: String,
+    pub client_secret: String,
+    pub scope: Option<String>,
+}
+
+pub(super) struct Tokens {
+    source: TokenSource,
+    extensions: Vec<String>,
+    last: Mutex<Option<Answer>>,
+}
+
+/// Of the provider.
+#[derive(Clone)]
+struct Answer {
+    token: Result<String, String>,
+    ask_again_at: Instant,
+    expires_at: Instant,
+}
+
+impl Tokens {
+    pub fn new(source: TokenSource, extensions: Vec<String>) -> Self {
+        Self {
+            source,
+            extensions,
+            last: Mutex::default(),
+        }
+    }
+
+    /// The first message of a login.
+    pub async fn message(&self) -> Result<String, String> {
+        let token = match &self.source {
+            TokenSource::Fixed(token) => token.clone(),
+            TokenSource::File { path, .. } => from_file(path).await?,
+            // The box keeps HTTP out of the future of every connection.
+            TokenSource::Provider(provider) => self.provided(provider).boxed().await?,
+        };
+        let bearer = format!("auth=Bearer {token}");
+        let extensions = self.extensions.iter().map(String::as_str);
+        let fields: Vec<&str> = ["n,,", &bearer]
+            .into_iter()
+            .chain(extensions)
+            .chain(["", ""])
+            .collect();
+        Ok(fields.join(SEPARATOR))
+    }
+
+    /// A broker has refused the token.
+    pub fn doubt(&self) {
+        if let Some(last) = &mut *self.last.lock() {
+            last.ask_again_at = last.ask_again_at.min(Instant::now() + PAUSE);
+        }
+    }
+
+    async fn provided(&self, provider: &TokenProvider) -> Result<String, String> {
+        let began = Instant::now();
+        let last = self.last.lock().clone();
+        if let Some(last) = last.as_ref().filter(|it| began < it.ask_again_at) {
+            return last.token.clone();
+        }
+        let asked = timeout(PATIENCE, provider.ask()).await;
+        let asked =
+            asked.unwrap_or_else(|_| Err(format!("no answer within {} s", PATIENCE.as_secs())));
+        let now = Instant::now();
+        let ask_again_at = now + PAUSE;
+        let answer = match (asked, last.filter(|it| now < it.expires_at)) {
+            (Ok((token, lifetime)), _) => Answer {
+                token: Ok(token),
+                ask_again_at: began + lifetime / 2,
+                expires_at: began + lifetime,
+            },
+            (Err(_), Some(valid)) => Answer {
+                ask_again_at,
+                ..valid
+            },
+            (Err(why), None) => {
+                let url = provider.url.split('?').next().unwrap_or_default();
+                Answer {
+                    token: Err(format!("no token from {url}: {why}")),
+                    ask_again_at,
+                    expires_at: now,
+                }
+            }
+        };
+        self.last.lock().insert(answer).token.clone()
+    }
+
+    pub fn texts(&self) -> Vec<(String, String)> {
+        let extensions = self.extensions.join(SEPARATOR);
+        let mut texts = vec![(MECHANISM, Mechanism::OauthBearer.name())];
+        texts.extend((!extensions.is_empty()).then_some((EXTENSIONS, &*extensions)));
+        let mut tls = None;
+        match &self.source {
+            TokenSource::Fixed(token) => texts.push((SECRET, token)),
+            TokenSource::File { path, token } => texts.extend([(FILE, &**path), (SECRET, token)]),
+            TokenSource::Provider(it) => {
+                texts.extend([
+                    (URL, &*it.url),
+                    (CLIENT_ID, &it.client_id),
+                    (CLIENT_SECRET, &it.client_secret),
+                ]);
+                texts.extend(it.scope.as_deref().map(|scope| (SCOPE, scope)));
+                tls = it.tls.as_ref();
+            }
+        }
+        let tls = tls
+            .into_iter()
+            .flat_map(TlsClient::texts)
+            .map(|(key, text)| (format!("{PROVIDER}{key}"), text));
+        texts
+            .into_iter()
+            .map(|(key, text)| (key.to_owned(), text.to_owned()))
+            .chain(tls)
+            .collect()
+    }
+}
+
+/// The source and the extensions in [`Tokens::texts`].
+pub(super) fn from_texts<'a>(
+    text: &dyn Fn(&str) -> Option<&'a str>,
+) -> Result<(TokenSource, Vec<String>), String> {
+    let owned = |key: &str| text(key).map(str::to_owned);
+    let token = owned(SECRET).unwrap_or_default();
+    let source = match (owned(URL), owned(FILE)) {
+        (Some(url), _) => TokenSource::Provider(Box::new(TokenProvider {
+            url,
+            tls: TlsClient::from_texts(|key| text(&format!("{PROVIDER}{key}")))?,
+            client_id: owned(CLIENT_ID).unwrap_or_default(),
+            client_secret: owned(CLIENT_SECRET).unwrap_or_default(),
+            scope: owned(SCOPE),
+        })),
+        (None, Some(path)) => TokenSource::File { path, token },
+        (None, None) => TokenSource::Fixed(token),
+    };
+    let extensions = text(EXTENSIONS)
+        .into_iter()
+        .flat_map(|it| it.split(SEPARATOR));
+    Ok((source, extensions.map(str::to_owned).collect()))
+}
+
+async fn from_file(path: &str) -> Result<String, String> {
+    let own = path.to_owned();
+    let read = timeout(PATIENCE, blocking(move || read_file(&own))).await;
+    let read = read.unwrap_or_else(|_| Err("its disk does not answer".into()));
+    let bytes = read.map_err(|why| format!("cannot read the token in {path}: {why}"))?;
+    let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
+    let token = text
+        .split_whitespace()
+        .next()
+        .ok_or_else(|| format!("{path} has no token"))?;
+    Ok(token.to_owned())
+}
+
+impl TokenProvider {
+    /// A token and its lifetime. Redirects are not followed, because they would lead the secret to another server.
+    async fn ask(&self) -> Result<(String, Duration), String> {
+        let uri: Uri = self.url.parse().map_err(|_| "the URL is invalid")?;
+        let login = base64::encode(format!("{}:{}", self.client_id, self.client_secret).as_bytes());
+        let mut form = String::from("grant_type=client_credentials");
+        form.extend(
+            self.scope
+                .iter()
+                .map(|it| format!("&scope={}", utf8_percent_encode(it, NON_ALPHANUMERIC))),
+        );
+        let request = Request::builder()
+            .method("POST")
+            .header(AUTHORIZATION, format!("Basic {login}"))
+            .header(ACCEPT, "application/json")
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let response = http::send_to(&uri, self.tls.as_ref(), request, form.into()).await?;
+        let (status, body) = http::read(response, ANSWER_BYTES)
+            .await
+            .map_err(|_| "the answer is incomplete or larger than 1 MiB")?;
+        token_in(status, &serde_json::from_slice(&body).unwrap_or_default())
+    }
+}
+
+fn token_in(status: StatusCode, answer: &Value) -> Result<(String, Duration), String> {
+    if !status.is_success() {
+        // A description could repeat the secret.
+        let is_code = |it: &&str| {
+            it.len() < 40
+                && it
+                    .bytes()
+                    .all(|byte| byte.is_ascii_lowercase() || byte == b'_')
+        };
+        let code = answer["error"]
+            .as_str()
+            .filter(is_code)
+            .map(|it| format!(" ({it})"));
+        return Err(format!("it answers {status}{}", code.unwrap_or_default()));
+    }
+    let token = answer["access_token"]
+        .as_str()
+        .ok_or("its answer has no access_token")?;
+    // Some providers send the number as a text.
+    let seconds = answer["expires_in"]
+        .to_string()
+        .trim_matches('"')
+        .parse()
+        .unwrap_or(USUAL_LIFETIME);
+    Ok((token.to_owned(), Duration::from_secs(seconds.into())))
+}
