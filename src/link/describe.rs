@@ -189,6 +189,7 @@ impl Links {
         }
         link.notes
             .extend(running.forwarded.lock().note(self.broker.id));
+        link.notes.extend(self.skips_of(&running.name));
         link
     }
 

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::copy::{Question, Writer};
+use crate::copy::{Ends, Question, Writer};
 use crate::source::{self, SourceError};
 use crate::{Links, Running};
 use klamm_base::ErrorCode;
@@ -117,6 +117,9 @@ pub(crate) async fn run(links: Arc<Links>, mut queued: mpsc::Receiver<Forward>) 
             for (at, batch) in batches {
                 forwarder.note(batch, &outcomes[at]);
             }
+            if is_awaited && forwarder.running.link.rate > 0 {
+                forwarder.hurry(&ready).await;
+            }
         }
         let _ = reply.send(outcomes);
     }
@@ -130,11 +133,7 @@ impl Forwarder {
         batches: &mut Vec<(usize, &ForwardedBatch)>,
         deadline: Instant,
     ) {
-        let ids = batches
-            .iter()
-            .filter(|(_, it)| !it.header.has_producer_id())
-            .map(|(_, it)| id_of(it));
-        let ends: HashMap<_, _> = ids
+        let ends: Ends = without_idempotence(batches)
             .map(|id| (id, self.stored.remove(&id).unwrap_or(0)))
             .collect();
         if ends.is_empty() {
@@ -165,6 +164,16 @@ impl Forwarder {
                 .is_some_and(|it| it.state == MirrorState::Mirroring);
             is_mirror && behind.as_ref().is_some_and(|it| !it.contains_key(&id))
         });
+    }
+
+    /// Other topics can use up the link's rate just after these batches were admitted.
+    async fn hurry(&self, batches: &[(usize, &ForwardedBatch)]) {
+        let ends: Ends = without_idempotence(batches)
+            .filter_map(|id| Some((id, *self.stored.get(&id)?)))
+            .collect();
+        if !ends.is_empty() {
+            self.running.ask(|reply| Question::Hurry(ends, reply)).await;
+        }
     }
 
     fn fail(&self, why: impl ToString) {
@@ -297,6 +306,15 @@ impl Forwarder {
 
 fn id_of(batch: &ForwardedBatch) -> (TopicId, i32) {
     (batch.partition.topic_id(), batch.partition.name().partition)
+}
+
+fn without_idempotence(
+    batches: &[(usize, &ForwardedBatch)],
+) -> impl Iterator<Item = (TopicId, i32)> {
+    batches
+        .iter()
+        .filter(|(_, it)| !it.header.has_producer_id())
+        .map(|(_, it)| id_of(it))
 }
 
 fn is_after(batch: &BatchHeader, failed: &BatchHeader) -> bool {

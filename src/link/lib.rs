@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use self::copy::Question;
+use self::copy::{Question, Skips};
 use self::forward::ForwardReport;
 use self::sync::SyncReport;
 use klamm_base::ErrorCode;
@@ -48,6 +48,7 @@ pub struct Links {
     running: Mutex<BTreeMap<Arc<str>, Arc<Running>>>,
     /// Brokers of all sources that this node fetches from. They share one limit on memory.
     fetched_brokers: AtomicUsize,
+    skips: Mutex<Skips>,
 }
 
 /// A link with its tasks. A change of the link replaces it.
@@ -74,6 +75,7 @@ impl Links {
             own: own_client(shared.clone()),
             running: Mutex::default(),
             fetched_brokers: AtomicUsize::new(0),
+            skips: Mutex::default(),
         });
         let _ = shared.broker.front.links.set(links.entrances(shared));
         let own = shared.clone();

@@ -56,6 +56,11 @@ fn copied_input_also_stays_if_the_source_has_deleted_later_records() {
         ["a", "b", "c"]
     );
     target.at.ok("link verify old");
+    assert!(
+        target
+            .warnings("link promote old --force --dry-run")
+            .contains("t-0 never got the offsets 3 to 5")
+    );
 
     output.end(&mut source.client, true);
     eventually("the deletion", || (target.start_of("t") == 6).then_some(()));
@@ -218,4 +223,29 @@ fn groups_that_have_moved_keep_their_offsets_in_a_new_copy() {
     Client::connect(address).delete_topic("t");
     here.ok("topic create t");
     assert_eq!(committed(), Ok(-1));
+}
+
+#[test]
+fn a_group_skips_nothing_if_a_new_copy_is_promoted_by_force() {
+    let (mut source, mut target) = Site::pair("");
+    source.client.commit("g", "t", 2);
+    target.at.ok("link status old --group g");
+    target.at.ok("link alter old --pause");
+    target.at.ok("link recopy old --topics t");
+    target.await_end("t", 0);
+    drop(source);
+    target.at.fails(
+        0,
+        "link promote old --force --dry-run",
+        &["Group g is ahead"],
+    );
+    assert_eq!(patiently(|| target.client.committed("g", "t")), Ok(2));
+    target
+        .at
+        .fails(0, "link promote old --force", &["Group g is ahead"]);
+    target.at.ok_with("x\ny\nz\n", "produce t");
+    assert_eq!(
+        target.at.ok("consume t --group g --exit-at-end"),
+        "x\ny\nz\n"
+    );
 }

@@ -14,6 +14,7 @@ use crate::support::everyday::{batch, produce_request};
 
 const FETCH: u8 = 1;
 const LIST_GROUPS: u8 = 16;
+const API_VERSIONS: u8 = 18;
 
 /// Changes a response to the API with this key.
 type Fault = Box<dyn FnMut(u8, &mut Vec<u8>) + Send>;
@@ -208,4 +209,27 @@ fn forwarding_needs_the_right_to_write_idempotently() {
     target
         .at
         .fails(1, "link alter old --forward-writes", &["IDEMPOTENT_WRITE"]);
+}
+
+#[test]
+fn the_rate_does_not_delay_a_batch_that_was_forwarded() {
+    let fault = Arc::new(Mutex::new(no_fault()));
+    let (mut source, mut target) = linked(&fault);
+    target.at.ok("link alter old --forward-writes --rate 16KiB");
+    eventually("a link that forwards", || {
+        target.write_within(30_000, "b").is_none().then_some(())
+    });
+    // Afterwards, the link has all its connections.
+    source.client.commit("g", "t", 2);
+    target.at.ok("link status old --group g");
+    // That of a new producer begins after its batch was admitted. This record then uses up the rate for a minute.
+    let mut other = Some(source.node.connect());
+    *fault.lock() = Box::new(move |key, _| {
+        if let Some(mut other) = other.take_if(|_| key == API_VERSIONS) {
+            other.produce("t", &[&vec![b'x'; 1_000_000]]);
+        }
+    });
+    target.client = target.node.connect();
+    assert_eq!(target.write_within(20_000, "once"), None);
+    assert_eq!(source.records("t", 3), [(3, "once".into())]);
 }

@@ -67,6 +67,9 @@ fn a_registry_with_only_http_is_copied_with_its_ids() {
     there
         .put("/config/part", json!({ "compatibility": "NONE" }))
         .ok();
+    there
+        .put("/config/:.other:", json!({ "compatibility": "FULL" }))
+        .ok();
 
     let copy = format!("schema copy --from http://{}", source.node.address());
     assert_eq!(
@@ -77,6 +80,7 @@ fn a_registry_with_only_http_is_copied_with_its_ids() {
     for path in [
         "/subjects",
         "/config/part",
+        "/config/:.other:",
         "/subjects/part/versions",
         "/schemas/ids/100003/schema",
         "/subjects/:.other:x/versions",
@@ -93,6 +97,9 @@ fn a_registry_with_only_http_is_copied_with_its_ids() {
         target.at.json(&format!("{copy} --finish"))["new_versions"],
         0
     );
+    there.delete("/config/part").ok();
+    assert!(target.at.ok(&copy).contains("keeps its mode"));
+    assert_eq!(here.get("/config/part").status, 404);
     assert_eq!(register().ok()["id"], 100_010);
 
     import("new", json!({ "id": 100_010, "schema": r#""float""# }));

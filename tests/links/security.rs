@@ -235,6 +235,9 @@ fn rules_for_roles_are_refused_and_those_for_subjects_are_derived() {
     here.fails(0, &copy, &["--subjects"]);
     here.ok(&format!("{copy} --subjects"));
     registry.as_user("guest", "x").get("/schemas/ids/1").ok();
+    as_admin(&there, "acl remove guest read t --yes");
+    here.ok(&format!("{copy} --subjects --exact --yes"));
+    assert!(!as_admin(&here, "acl list").contains("t-value"));
 
     let mut client = Client::connect(source.address());
     rights::log_in(&mut client, "admin");
@@ -257,4 +260,43 @@ fn rules_for_roles_are_refused_and_those_for_subjects_are_derived() {
     );
     here.fails(1, &copy, &["no groups or roles", "no rule was added"]);
     here.fails(0, &format!("{copy} --dry-run"), &["has no effect"]);
+}
+
+#[test]
+fn rights_that_are_taken_away_hold_back_deletions_and_the_promotion() {
+    let ((source, there), (_target, here)) = (secured(), secured());
+    as_admin(&there, "topic create t");
+    there.ok_with("a\nb\n", "produce t --command-config admin");
+    as_admin(
+        &there,
+        "consume t --group g --from-beginning --max-messages 1",
+    );
+    as_admin(&there, "acl allow link read,describe-configs *");
+    as_admin(&there, "acl allow link describe --group *");
+    as_admin(
+        &here,
+        &format!(
+            "link create old --from {} --client-config link --topics t",
+            source.bootstrap()
+        ),
+    );
+    as_admin(&here, "link status old --group g");
+
+    as_admin(&there, "acl deny link describe --group g --yes");
+    as_admin(&there, "consume t --group g -e");
+    let mut client = Client::connect(source.address());
+    rights::log_in(&mut client, "admin");
+    client.delete_records("t", 2).unwrap();
+    eventually("several rounds", || {
+        let status = here.json("link status old --command-config admin");
+        (status["offsets_age_seconds"].as_f64() > Some(4.0)).then_some(())
+    });
+    as_admin(&there, "acl deny link read t --yes");
+    here.fails(
+        1,
+        "link promote old --dry-run --quiet-for 0 --command-config admin",
+        &["group g", "lacks READ"],
+    );
+    as_admin(&here, "link promote old --force");
+    assert_eq!(as_admin(&here, "consume t --group g -e"), "b\n");
 }

@@ -32,7 +32,7 @@ Examples:
 pub struct Copy {
     #[command(flatten)]
     source: SourceOptions,
-    /// Also remove the rules about topics, groups and transactional ids that the source lacks
+    /// Also remove the rules about topics, groups and transactional ids that the source lacks; with --subjects, also those about subjects
     #[arg(long)]
     exact: bool,
     /// Also give the rights to read and write each topic for its subjects in the schema registry
@@ -79,8 +79,11 @@ impl Copy {
             );
         }
         let added: Vec<Acl> = theirs.difference(&ours).cloned().collect();
-        let is_removed =
-            |acl: &&Acl| self.exact && matches!(acl.resource.kind, Topic | Group | TransactionalId);
+        let is_removed = |acl: &&Acl| match acl.resource.kind {
+            Topic | Group | TransactionalId => self.exact,
+            Subject => self.exact && self.subjects,
+            _ => false,
+        };
         let removed: Vec<Acl> = ours
             .difference(&theirs)
             .filter(is_removed)

@@ -185,6 +185,9 @@ fn summary(link: &LinkStatus) -> Vec<String> {
                 (false, Some(left)) => {
                     format!("The first copy needs about {} more.", span(left as f64))
                 }
+                (false, None) if link.topics.iter().all(|it| it.is_first_copy_complete) => {
+                    "The first copy of these topics has ended, but other topics or groups may be missing.".into()
+                }
                 (false, None) => {
                     "The first copy is not complete, and its end is not known yet.".into()
                 }

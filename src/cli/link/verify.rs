@@ -34,7 +34,7 @@ const ARRIVAL: Duration = Duration::from_secs(8);
 
 #[derive(Args)]
 #[command(
-    after_help = "Reads all records of both clusters as an ordinary client, so it needs the login for the source again. It compares the offsets and checksums of all batches, up to the end that the source has when a topic's turn comes. For a compacted topic, it compares the last committed value of each key. The exit code is 0 if every matching topic of the source has an equal mirror, every group has offsets here, and the login can see all of them.
+    after_help = "Reads all records of both clusters as an ordinary client, so it needs the login for the source again. It compares the offsets and checksums of all batches, up to the end that the source has when a topic's turn comes. For a compacted topic, it compares the last committed value of each key. The exit code is 0 if every matching topic of the source has an equal mirror, every group has offsets here, and none is known to be hidden from the login. Only the right DESCRIBE on the source's cluster proves that; without it, the command warns.
 
 Examples:
   klamm link verify old
@@ -86,7 +86,7 @@ impl Verify {
                 .collect();
         }
         let source = source.client(client)?;
-        let inventory = Inventory::read(&source, &link.link, &self.topics)
+        let inventory = Inventory::read(&source, client, &link.link, &self.topics)
             .await
             .map_err(at_source)?;
         inventory

@@ -42,16 +42,22 @@ impl Copy {
                     "--from has its URL, and --from-user and --from-password-file its login",
                 )
             })?;
-        let copied = registry.import(&contents, self.dry_run).await?;
+        let mut copied = registry.import(&contents, self.dry_run).await?;
         if !copied.failures.is_empty() {
+            let mode = if copied.is_importing {
+                ", and this registry stays in the mode IMPORT"
+            } else {
+                ""
+            };
             return Err(CliError::Several {
-                message: "the copy is not complete, and this registry stays in the mode IMPORT".into(),
+                message: format!("the copy is not complete{mode}"),
                 items: copied.failures,
                 tip: Some("`klamm schema delete --permanent` frees ids and versions here; then run the command again".into()),
             });
         }
         if self.finish && !self.dry_run {
             registry.set_mode("READWRITE").await?;
+            copied.is_importing = false;
         }
         format.print(&copied, || {
             let count = format!("{} of {}", copied.new_versions, plural(copied.versions as i64, "version"));
@@ -59,6 +65,8 @@ impl Copy {
                 format!("Would copy {count}.\n")
             } else if self.finish {
                 format!("Copied {count}. This registry has all of them, and accepts new schemas.\n")
+            } else if !copied.is_importing {
+                format!("Copied {count}. This registry has all of them, and keeps its mode.\n")
             } else {
                 format!("Copied {count}. This registry has all of them, and refuses new schemas until a run with --finish.\n")
             }

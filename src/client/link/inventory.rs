@@ -38,7 +38,12 @@ pub struct Inventory {
 
 impl Inventory {
     /// `only` has patterns for a part of the link's topics, or none for all.
-    pub async fn read(source: &Client, link: &Link, only: &[String]) -> Result<Self, SourceError> {
+    pub async fn read(
+        source: &Client,
+        target: &Client,
+        link: &Link,
+        only: &[String],
+    ) -> Result<Self, SourceError> {
         let metadata = source::metadata(source, link, Topics::All).await?;
         let topics = Selection::of_topics(&link.topics).map_err(SourceError::Patterns)?;
         let part = Selection::of_mirrors(only).map_err(SourceError::Patterns)?;
@@ -63,6 +68,11 @@ impl Inventory {
             inventory.find_hidden_topics(source, &is_selected).await?;
         } else {
             inventory.try_examples(source, link, only).await?;
+            if inventory.hidden_groups.is_empty() {
+                inventory
+                    .try_copied_groups(source, target, &is_wanted)
+                    .await?;
+            }
         }
         inventory.hidden_groups.extend(inventory.groups.denied.iter().map(|name| {
             hidden(format!("The login may not describe group {name} at the source. Give it the right DESCRIBE, or leave the group out with --exclude-groups.")).group(name)
@@ -102,6 +112,27 @@ impl Inventory {
             );
             self.hidden_topics.push(hidden(text).topic(&name));
         }
+        Ok(())
+    }
+
+    /// Finds the groups that a rule has hidden since they were copied.
+    async fn try_copied_groups(
+        &mut self,
+        source: &Client,
+        target: &Client,
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<(), ClientError> {
+        let is_unlisted =
+            |name: &str| is_wanted(name) && !self.groups.groups.contains_key(name.as_bytes());
+        // The inventory already warns that single groups may be hidden.
+        let own = target
+            .offsets_of_groups(&is_unlisted)
+            .await
+            .unwrap_or_default();
+        let names: Vec<&str> = own.groups.keys().map(|it| it.as_str()).collect();
+        self.groups
+            .denied
+            .extend(source.denied_groups(&names).await?);
         Ok(())
     }
 

@@ -241,7 +241,7 @@ pub(super) fn optional<T>(answer: Result<T>) -> Result<Option<T>> {
 }
 
 /// A setting may need a further right, and not every registry has it.
-fn if_shown<T>(answer: Result<T>) -> Result<Option<T>> {
+pub(super) fn if_shown<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
         Err(RegistryError::Refused { status: ..500, .. }) => Ok(None),
         answer => answer.map(Some),

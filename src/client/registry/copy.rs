@@ -1,6 +1,6 @@
 //! Copies one registry into another through their APIs, with the same ids and versions.
 //!
-//! Invariant: nothing that the target has is replaced, so a copy can be repeated.
+//! Invariant: no schema of the target is replaced, so a copy can be repeated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use hyper::Method;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::calls::{config_path, encoded, optional};
+use super::calls::{config_path, encoded, if_shown, optional};
 use super::{Registered, Registry, RegistryError};
 
 const SUBJECTS_AT_ONCE: usize = 8;
@@ -34,8 +34,8 @@ type Name = (String, i32);
 pub struct Contents {
     versions: BTreeMap<Name, Object>,
     soft_deleted: BTreeSet<Name>,
-    /// By subject; `None` for the whole registry.
-    configs: BTreeMap<Option<String>, Object>,
+    /// By subject or context, and `None` for the whole registry. The value is `None` where all is inherited.
+    configs: BTreeMap<Option<String>, Option<Object>>,
 }
 
 #[derive(Default, Serialize)]
@@ -44,6 +44,8 @@ pub struct Copied {
     pub versions: usize,
     /// Those that the target lacked.
     pub new_versions: usize,
+    /// Whether the target has the mode IMPORT.
+    pub is_importing: bool,
     pub failures: Vec<String>,
 }
 
@@ -56,6 +58,16 @@ impl Registry {
         subjects.extend(self.subjects(true).await?);
         let mut all = Contents::default();
         all.configs.insert(None, self.get("/config").await?);
+        let contexts: Option<Vec<String>> = if_shown(self.get("/contexts").await)?;
+        for context in contexts
+            .iter()
+            .flatten()
+            .filter(|it| *it != ".")
+            .map(|it| format!(":{it}:"))
+        {
+            let config = optional(self.get(&config_path(Some(&context))).await)?;
+            all.configs.insert(Some(context), config);
+        }
         for some in Vec::from_iter(subjects).chunks(SUBJECTS_AT_ONCE) {
             for part in try_join_all(some.iter().map(|it| self.contents_of(it))).await? {
                 all.versions.extend(part.versions);
@@ -86,13 +98,12 @@ impl Registry {
             contents.versions.insert(name, fields);
         }
         let config = optional(self.get(&config_path(Some(subject))).await)?;
-        contents
-            .configs
-            .extend(config.map(|it| (Some(subject.to_owned()), it)));
+        contents.configs.insert(Some(subject.to_owned()), config);
         Ok(contents)
     }
 
-    /// Leaves this registry in the mode IMPORT, so that it gives out no id that the source may still use.
+    /// Leaves this registry in the mode IMPORT, so that it gives out no id that the source may still use. After a finished
+    /// copy, that happens only if there is more to import.
     pub async fn import(&self, source: &Contents, is_dry_run: bool) -> Result<Copied> {
         let own = self.contents().await?;
         let mut copied = Copied {
@@ -102,12 +113,12 @@ impl Registry {
                 .keys()
                 .filter(|it| !own.versions.contains_key(it))
                 .count(),
+            is_importing: self.get::<Value>("/mode").await?["mode"] == "IMPORT",
             failures: Vec::new(),
         };
         if is_dry_run {
             return Ok(copied);
         }
-        self.set_mode("IMPORT").await?;
         let is_known = |name: &Name| {
             let [ours, theirs] = [&own, source].map(|it| {
                 it.versions
@@ -117,12 +128,17 @@ impl Registry {
             ours == theirs
                 && (source.soft_deleted.contains(name) || !own.soft_deleted.contains(name))
         };
-        let failed = self
-            .import_versions(
-                source,
-                source.versions.keys().filter(|it| !is_known(it)).collect(),
-            )
-            .await?;
+        let mut unknown = Vec::new();
+        for name in source.versions.keys().filter(|it| !is_known(it)) {
+            if !self.has_in_other_words(&own, source, name).await? {
+                unknown.push(name);
+            }
+        }
+        if !unknown.is_empty() || own.versions.is_empty() {
+            self.set_mode("IMPORT").await?;
+            copied.is_importing = true;
+        }
+        let failed = self.import_versions(source, unknown).await?;
         let mut deleted: Vec<&Name> = source.soft_deleted.iter().collect();
         deleted.retain(|it| {
             !(failed.contains_key(it) || is_known(it) && own.soft_deleted.contains(it))
@@ -135,25 +151,48 @@ impl Registry {
                 format!("Version {number} of {subject} is not deleted as at the source: {why}")
             }));
         }
-        for (subject, config) in source
-            .configs
-            .iter()
-            .filter(|(subject, it)| own.configs.get(subject) != Some(it))
-        {
-            let refusal = refusal(self.set_config(subject.as_deref(), config.clone()).await)?;
-            copied.failures.extend(refusal.map(|why| {
-                format!(
-                    "The config of {}: {why}",
-                    subject.as_deref().unwrap_or("the registry")
-                )
-            }));
-        }
+        copied
+            .failures
+            .extend(self.import_configs(&own, source).await?);
         copied.failures.extend(
             failed
                 .iter()
                 .map(|((subject, number), why)| format!("Version {number} of {subject}: {why}")),
         );
         Ok(copied)
+    }
+
+    /// Registries differ in how they print a schema.
+    async fn has_in_other_words(
+        &self,
+        own: &Contents,
+        source: &Contents,
+        name: &Name,
+    ) -> Result<bool> {
+        if !own.versions.contains_key(name)
+            || own.soft_deleted.contains(name) && !source.soft_deleted.contains(name)
+        {
+            return Ok(false);
+        }
+        let target = format!("/subjects/{}?deleted=true", encoded(&name.0));
+        let found: Option<Value> = if_shown(self.post(&target, &source.versions[name]).await)?;
+        Ok(found
+            .is_some_and(|it| it["version"] == name.1 && it["id"].as_i64() == source.id_of(name)))
+    }
+
+    /// Returns the failures.
+    async fn import_configs(&self, own: &Contents, source: &Contents) -> Result<Vec<String>> {
+        let mut failures = Vec::new();
+        for (subject, config) in &source.configs {
+            let answer = match config {
+                _ if own.configs.get(subject).unwrap_or(&None) == config => continue,
+                Some(config) => self.set_config(subject.as_deref(), config.clone()).await,
+                None => self.delete_config(subject.as_deref()).await,
+            };
+            let name = subject.as_deref().unwrap_or("the registry");
+            failures.extend(refusal(answer)?.map(|why| format!("The config of {name}: {why}")));
+        }
+        Ok(failures)
     }
 
     /// Returns the reasons for those that were refused. A version may refer to one that comes later.

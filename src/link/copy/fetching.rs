@@ -10,7 +10,6 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::cursor::{Answer, Circumstances, Step};
-use super::lookups::report_skip;
 use super::session::{Member, Session};
 use super::trouble::Stop;
 use super::{Copier, Key, Led, LedLog};
@@ -195,6 +194,7 @@ impl Copier {
     /// Returns when it must be called again.
     pub(super) fn start_fetches(&mut self, now: Mono) -> Mono {
         let mut wake_at = Mono::MAX;
+        let urgent = self.urgent_brokers(now);
         let idle = self
             .brokers
             .iter()
@@ -208,7 +208,7 @@ impl Copier {
                 } else {
                     now + HELD_POLL
                 });
-            } else if self.pace.next_fetch > now {
+            } else if self.pace.next_fetch > now && !urgent.contains(&id) {
                 wake_at = wake_at.min(self.pace.next_fetch);
             } else {
                 self.fetch(id, now);
@@ -418,7 +418,8 @@ impl Copier {
                 };
                 match &skipped {
                     Some(lost) => {
-                        report_skip(&self.links.broker, &self.running.name, &led.name, lost)
+                        self.links
+                            .report_skip(&self.running.name, led.topic_id, &led.name, lost)
                     }
                     None => topic.metrics().produced(
                         (last.next_offset() - log.cursor.end) as u64,

@@ -2,13 +2,11 @@
 //! partitions that wait for it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::AlterPartitionRequest;
 use kafka_protocol::messages::alter_partition_request::{PartitionData, TopicData};
 use tokio::time::timeout;
-use tracing::warn;
 
 use super::cursor::Cursor;
 use super::pace::Window;
@@ -17,7 +15,6 @@ use super::trouble::Stop;
 use super::{Copier, Key, LedLog};
 use crate::OWN_TIMEOUT;
 use crate::source::{self, Absence, SourceError};
-use klamm_base::events::{Event, Kind};
 use klamm_base::ids::{Offset, TopicId, TopicPartition};
 use klamm_base::tasks::blocking;
 use klamm_base::time::Mono;
@@ -291,6 +288,7 @@ impl Copier {
                     .map_or(-1, |own| own.epoch),
             )
             .with_topics(topics.collect());
+        let links = self.links.clone();
         let committing = async move {
             let response = timeout(OWN_TIMEOUT, broker.controller.alter_partition(request)).await;
             for topic in response
@@ -303,7 +301,7 @@ impl Copier {
                 for (name, offsets) in
                     committed.filter_map(|row| lost.get(&(topic.topic_id, row.partition_index)))
                 {
-                    report_skip(&broker, &link, name, offsets);
+                    links.report_skip(&link, topic.topic_id, name, offsets);
                 }
             }
         };
@@ -334,21 +332,4 @@ fn load(broker: &Broker, topic: TopicId, number: i32) -> Result<LedLog, MirrorEr
         cursor: Cursor::new(offsets.log_end, last),
         window: Window::default(),
     })
-}
-
-pub(super) fn report_skip(
-    broker: &Broker,
-    link: &Arc<str>,
-    partition: &TopicPartition,
-    offsets: &std::ops::Range<Offset>,
-) {
-    let (from, to) = (offsets.start, offsets.end - 1);
-    warn!(%link, %partition, from, to, "the source has deleted records before the link could copy them");
-    let message = format!(
-        "The source of link {link} deleted the offsets {from} to {to} before they were copied."
-    );
-    let event = Event::new(Kind::RecordsSkipped, message).node(broker.id);
-    broker
-        .events()
-        .record(event.partition(&partition.topic, partition.partition));
 }

@@ -17,6 +17,7 @@ mod lookups;
 mod pace;
 mod report;
 mod session;
+mod skips;
 mod stops;
 mod trouble;
 mod writers;
@@ -36,8 +37,9 @@ use self::fetching::SourceBroker;
 use self::lookups::Lookups;
 use self::pace::{Forecast, Pace, Window};
 pub(crate) use self::report::CopyReport;
+pub(crate) use self::skips::Skips;
 use self::trouble::{Stop, Trouble};
-pub(crate) use self::writers::Writer;
+pub(crate) use self::writers::{Ends, Writer};
 use crate::{Links, Running};
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset, TimestampMs, TopicId, TopicPartition};
 use klamm_base::metadata::links::{MirrorTopic, StoredStop};
@@ -85,6 +87,8 @@ struct LedLog {
 pub(crate) enum Question {
     Report(oneshot::Sender<CopyReport>),
     Write(Writer),
+    /// The source has stored the batches of a writer.
+    Hurry(Ends, oneshot::Sender<()>),
 }
 
 /// What the task does with the result of a request.
@@ -113,6 +117,8 @@ struct Copier {
     /// When to list the source's ends again.
     next_listing: Mono,
     writers: Vec<Writer>,
+    /// The ends of forwarded batches, and until when they count.
+    awaited: HashMap<(TopicId, i32), (Offset, Mono)>,
 }
 
 pub(crate) async fn run(links: Arc<Links>, running: Arc<Running>) {
@@ -138,6 +144,7 @@ pub(crate) async fn run(links: Arc<Links>, running: Arc<Running>) {
         is_asking_for_commits: false,
         next_listing: Mono::ZERO,
         writers: Vec::new(),
+        awaited: HashMap::new(),
     };
     let newer_than = |seen: Offset| {
         let broker = &broker;
@@ -169,6 +176,10 @@ pub(crate) async fn run(links: Arc<Links>, running: Arc<Running>) {
             Some(question) = asked.recv() => match question {
                 Question::Report(reply) => drop(reply.send(copier.report())),
                 Question::Write(writer) => copier.writers.push(writer),
+                Question::Hurry(ends, reply) => {
+                    copier.hurry_to(ends, broker.clock.mono());
+                    let _ = reply.send(());
+                }
             },
             () = broker.clock.sleep_until(Some(wake_at)) => {}
         }

@@ -1,4 +1,5 @@
-//! Tells [forwarders](crate::forward) when their batches would be copied back at once.
+//! Tells [forwarders](crate::forward) when their batches would be copied back at once, and keeps the link's rate from
+//! delaying them afterwards.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -6,14 +7,16 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::{Copier, Led};
-use klamm_base::ids::{Offset, TopicId};
+use klamm_base::ids::{BrokerId, Offset, TopicId};
 use klamm_base::time::Mono;
 
 /// An idle source answers a fetch well within this time.
 const SILENCE: Duration = Duration::from_millis(1500);
+/// For how long a forwarded batch lets fetches exceed the rate. Later pauses make up for that.
+const HURRY: Duration = Duration::from_secs(10);
 
 /// By partition, an offset that the source is known to have reached.
-type Ends = HashMap<(TopicId, i32), Offset>;
+pub(crate) type Ends = HashMap<(TopicId, i32), Offset>;
 
 pub(crate) struct Writer {
     pub ends: Ends,
@@ -44,6 +47,27 @@ impl Copier {
             .map(|it| it.deadline)
             .min()
             .unwrap_or(Mono::MAX)
+    }
+
+    pub(super) fn hurry_to(&mut self, ends: Ends, now: Mono) {
+        for (id, end) in ends {
+            let known = self.awaited.get(&id).map_or(0, |it| it.0);
+            self.awaited.insert(id, (end.max(known), now + HURRY));
+        }
+    }
+
+    /// The brokers of the source that have batches whose producers wait.
+    pub(super) fn urgent_brokers(&mut self, now: Mono) -> Vec<BrokerId> {
+        let mut awaited = std::mem::take(&mut self.awaited);
+        awaited.retain(|id, (end, until)| {
+            let log = self.led_by_id(*id).and_then(|led| led.log.as_ref());
+            now < *until && log.is_some_and(|it| it.cursor.end < *end)
+        });
+        self.awaited = awaited;
+        self.awaited
+            .keys()
+            .filter_map(|id| self.led_by_id(*id)?.source)
+            .collect()
     }
 
     fn led_by_id(&self, (topic, number): (TopicId, i32)) -> Option<&Led> {

@@ -47,7 +47,7 @@ impl Links {
                 self.broker.id
             ),
         )?;
-        let inventory = Inventory::read(&source, link, &[])
+        let inventory = Inventory::read(&source, &self.own, link, &[])
             .await
             .map_err(|why| self.unusable(why))?;
         let former = Selection::of_topics(&before.map(|it| it.topics.clone()).unwrap_or_default())?;
@@ -86,7 +86,7 @@ impl Links {
             .topic(&it.name)
         }));
         reasons.extend(
-            missing_rights(&source, &copied, link)
+            missing_rights(&source, &copied, link.forwards_writes)
                 .await
                 .map_err(|why| self.unusable(why))?,
         );
@@ -126,7 +126,7 @@ impl Links {
         let source = self
             .source_client(name, link)
             .map_err(|why| self.unusable(why))?;
-        let inventory = Inventory::read(&source, link, &[])
+        let inventory = Inventory::read(&source, &self.own, link, &[])
             .await
             .map_err(|why| self.unusable(why))?;
         let (mut originals, mut reasons) = (Vec::new(), Vec::new());
@@ -155,7 +155,7 @@ impl Links {
             }
         }
         reasons.extend(
-            missing_rights(&source, &originals, link)
+            missing_rights(&source, &originals, link.forwards_writes)
                 .await
                 .map_err(|why| self.unusable(why))?,
         );
@@ -300,13 +300,13 @@ async fn unusable_brokers(source: &Client, metadata: &ClusterMetadata) -> Vec<No
         .collect()
 }
 
-async fn missing_rights(
+pub(super) async fn missing_rights(
     source: &Client,
     topics: &[&Topic],
-    link: &Link,
+    forwards_writes: bool,
 ) -> Result<Vec<Note>, ClientError> {
     let rights = source.topic_rights().await?;
-    let needed: &[AclOperation] = if link.forwards_writes {
+    let needed: &[AclOperation] = if forwards_writes {
         &[Read, DescribeConfigs, Write]
     } else {
         &[Read, DescribeConfigs]
@@ -326,7 +326,7 @@ async fn missing_rights(
         (!missing.is_empty()).then(|| Note::warning(text).topic(&topic.name))
     });
     let mut notes: Vec<Note> = lacking.collect();
-    if link.forwards_writes
+    if forwards_writes
         && notes.is_empty()
         && !topics.is_empty()
         && !source.may_write_idempotently().await?

@@ -1,17 +1,21 @@
 //! What happens to the groups of this cluster when their topics are adopted or copied again.
 //!
-//! In a topic that becomes a mirror, the source's offsets replace those here. All other offsets stay.
+//! In a topic that becomes a mirror, the source's offsets replace those here. All other offsets stay, unless a forced
+//! promotion ends the copy before it has reached them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
 use super::Plan;
-use crate::Links;
+use crate::{Links, OWN_TIMEOUT};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::MetadataImage;
-use klamm_client::link::groups::AllOffsets;
+use klamm_client::link::groups::{AllOffsets, GroupOffsets};
 use klamm_network::connection::ClientError;
-use klamm_protocol::links::{MirrorChange, Note};
+use klamm_protocol::links::{AlterLinksRequest, DescribedLink, MirrorChange, Note};
 
 /// By group.
 #[derive(Default)]
@@ -68,7 +72,7 @@ impl Links {
             }
             // Clients differ in what they do when a topic gets a new id.
             if is_affected && group.has_members {
-                obstacles.push(Note::warning(format!("Group {name} has members, and offsets in a topic that would be copied again. Stop them first.")).group(name));
+                obstacles.push(Note::warning(format!("Group {name} has members, and offsets in a topic that would be copied again. Stop them first; those that were killed count until their session timeout.")).group(name));
             }
             plan.notes.extend(kept.into_iter().map(|topic| {
                 let text = format!("Group {name} keeps its offsets in topic {topic}. If the source has other records below them, use `klamm group reset-offsets`.");
@@ -102,6 +106,84 @@ impl Links {
             }
         }
         notes
+    }
+
+    /// A group beyond the end of a promoted topic would skip new records. A failure only warns, because a failover cannot wait.
+    pub(super) async fn rewind_groups(&self, request: &AlterLinksRequest, plan: &mut Plan) {
+        let image = self.broker.metadata.image().clone();
+        let is_unfinished = |change: &&MirrorChange| {
+            let wanted = image
+                .links()
+                .mirror(change.topic_id)
+                .into_iter()
+                .flat_map(|it| &it.ends);
+            wanted
+                .zip(&change.ends)
+                .any(|(wanted, end)| (0..*wanted).contains(end))
+        };
+        let topics: BTreeSet<&str> = plan
+            .changes
+            .iter()
+            .filter(is_unfinished)
+            .map(|it| &*it.name)
+            .collect();
+        if topics.is_empty() {
+            return;
+        }
+        let rewinding = async {
+            // In this order, a running consumer is never beyond the end.
+            let ours = self.own.await_offsets_of_groups(&|_| true).await.ok()?;
+            let mut link = self.described(&request.link).await;
+            link.topics.retain(|it| topics.contains(&*it.name));
+            let all = ours
+                .groups
+                .iter()
+                .map(|(name, group)| self.rewind(name, group, &link, request.is_dry_run));
+            plan.notes.extend(join_all(all).await.into_iter().flatten());
+            ours.error.is_none().then_some(())
+        };
+        if !matches!(timeout(2 * OWN_TIMEOUT, rewinding).await, Ok(Some(()))) {
+            plan.notes.push(Note::warning(
+                "A first copy is not complete, and not all groups could be checked. One whose offset is above the end skips new records. `klamm group describe` shows both.",
+            ));
+        }
+    }
+
+    async fn rewind(
+        &self,
+        name: &str,
+        group: &GroupOffsets,
+        link: &DescribedLink,
+        is_dry_run: bool,
+    ) -> Option<Note> {
+        let passed = group
+            .offsets
+            .iter()
+            .filter_map(|((topic, number), (offset, _))| {
+                let mirror = link.mirror(topic)?;
+                let progress = mirror
+                    .progress(*number)
+                    .filter(|it| mirror.is_in_first_copy(it) && it.end < *offset)?;
+                Some((TopicPartition::new(topic.as_str(), *number), progress.end))
+            });
+        let ends: BTreeMap<TopicPartition, Offset> = passed.collect();
+        let first = ends.keys().next()?;
+        let failure = if is_dry_run {
+            None
+        } else if group.is_share {
+            failure(self.own.set_share_offsets(name, &ends).await)
+        } else {
+            failure(self.own.reset_offsets(name, &ends).await)
+        };
+        let text = match failure {
+            None => format!(
+                "Group {name} is ahead of the copy, as in {first}. It continues at the end of the copied records."
+            ),
+            Some(why) => format!(
+                "Group {name} is ahead of the copy, as in {first}, and skips new records: {why}. Stop it, and use `klamm group reset-offsets`."
+            ),
+        };
+        Some(Note::warning(text).group(name).topic(&first.topic))
     }
 }
 

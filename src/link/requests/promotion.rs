@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use super::check::missing_rights;
 use super::{Plan, Rejection};
 use crate::source::{self, SourceError};
 use crate::sync::{name_is_taken, obstacles_of};
@@ -34,6 +35,7 @@ impl Links {
         let is_repeated = link.is_closing && plan.changes.is_empty();
         if action == Action::ForcePromotion {
             self.add_ends(&request.link, &mut plan).await;
+            self.rewind_groups(request, &mut plan).await;
         } else if action == Action::BeginPromotion && !link.is_paused && !is_repeated {
             let checking = self.obstacles(image, request, link, &mut plan);
             let obstacles = if request.is_dry_run {
@@ -78,7 +80,7 @@ impl Links {
         let name = &request.link;
         let source = self.source_client(name, link)?;
         let only = request.topics.as_deref().unwrap_or_default();
-        let inventory = Inventory::read(&source, link, only)
+        let inventory = Inventory::read(&source, &self.own, link, only)
             .await
             .map_err(|it| it.to_string())?;
         let described = self.described(name).await;
@@ -103,6 +105,16 @@ impl Links {
                 inventory.groups.error.iter().map(|why| {
                     Note::warning(format!("The offsets of groups cannot be read: {why}."))
                 }),
+            );
+            let promoted: Vec<&Topic> = plan
+                .changes
+                .iter()
+                .filter_map(|it| inventory.metadata.topics.get(&it.name))
+                .collect();
+            obstacles.extend(
+                missing_rights(&source, &promoted, false)
+                    .await
+                    .map_err(|it| it.to_string())?,
             );
             let watching = self.watch_source(&source, image, &inventory, request, plan);
             obstacles.extend(watching.await.map_err(|it| it.to_string())?);

@@ -103,6 +103,10 @@ struct Synchronizer {
     refused: BTreeMap<String, String>,
     next_users: Mono,
     next_inventory: Mono,
+    /// False if the last inventory has found hidden groups.
+    sees_all_groups: bool,
+    /// How many groups the source has listed last.
+    listed_groups: usize,
     /// The oldest offsets whose records have not arrived yet.
     pending: Option<Snapshot>,
     settled: Option<Settled>,
@@ -133,6 +137,8 @@ pub(crate) async fn run(links: Arc<Links>, running: Arc<Running>) {
                 refused: BTreeMap::new(),
                 next_users: Mono::ZERO,
                 next_inventory: Mono::ZERO,
+                sees_all_groups: false,
+                listed_groups: 0,
                 pending: None,
                 settled: None,
                 quiet: None,

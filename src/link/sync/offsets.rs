@@ -61,17 +61,19 @@ impl Snapshot {
     }
 }
 
-/// See [`Snapshot::margin`].
-fn margin_of(theirs: &AllOffsets) -> Option<Duration> {
-    let is_stable = theirs.groups.values().all(|it| it.unstable.is_empty());
-    theirs.error.is_none().then_some(if is_stable {
-        Duration::ZERO
-    } else {
-        MARKER_DELAY
-    })
-}
-
 impl Synchronizer {
+    /// See [`Snapshot::margin`].
+    fn margin_of(&self, theirs: &AllOffsets) -> Option<Duration> {
+        let is_stable = theirs.groups.values().all(|it| it.unstable.is_empty());
+        let is_complete =
+            self.sees_all_groups && theirs.denied.is_empty() && theirs.error.is_none();
+        is_complete.then_some(if is_stable {
+            Duration::ZERO
+        } else {
+            MARKER_DELAY
+        })
+    }
+
     pub(super) async fn follow_groups(&mut self) -> Result<(), RoundError> {
         let read_at = self.now();
         let theirs = self
@@ -79,6 +81,19 @@ impl Synchronizer {
             .client()
             .offsets_of_groups(&self.groups.test())
             .await?;
+        // A change of the login's rights looks like that of the groups.
+        let count = theirs.groups.len();
+        let is_doubtful = if self.sees_all_groups {
+            count < self.listed_groups
+        } else {
+            count > self.listed_groups
+        };
+        if theirs.error.is_none() {
+            if is_doubtful {
+                self.take_inventory().await?;
+            }
+            self.listed_groups = count;
+        }
         let metadata_offset = self.image().offset();
         self.settled.take_if(|it| {
             theirs.error.is_some()
@@ -87,7 +102,7 @@ impl Synchronizer {
                 || it.groups != theirs.groups
         });
         if self.settled.is_some() {
-            self.note_copied(read_at, margin_of(&theirs));
+            self.note_copied(read_at, self.margin_of(&theirs));
             return Ok(());
         }
         let mut snapshot = self.compare(read_at, &theirs).await?;
@@ -155,7 +170,9 @@ impl Synchronizer {
         self.report(|report| report.groups = theirs.groups.len());
         Ok(Snapshot {
             read_at,
-            margin: margin_of(theirs).filter(|_| differences.len() == count),
+            margin: self
+                .margin_of(theirs)
+                .filter(|_| differences.len() == count),
             differences,
             ends: Ends::new(),
         })

@@ -74,8 +74,16 @@ impl Synchronizer {
     }
 
     pub(super) async fn take_inventory(&mut self) -> Result<Inventory, RoundError> {
-        let inventory = Inventory::read(self.running.client(), &self.running.link, &[]).await?;
+        let inventory = Inventory::read(
+            self.running.client(),
+            &self.links.own,
+            &self.running.link,
+            &[],
+        )
+        .await?;
         self.next_inventory = self.now() + INVENTORY_INTERVAL;
+        self.sees_all_groups = inventory.hidden_groups.is_empty();
+        self.listed_groups = inventory.groups.groups.len();
         self.set_notes(note::HIDDEN, inventory.hidden());
         self.set_notes(note::WARNING, inventory.warnings.clone());
         Ok(inventory)

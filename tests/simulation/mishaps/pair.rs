@@ -7,7 +7,7 @@ use std::mem::{swap, take};
 
 use super::clients::application;
 use super::clients::client::{Client, EARLIEST, Isolation, LATEST};
-use super::clients::groups::{MOVING_GROUP, commit};
+use super::clients::groups::{MOVING_GROUP, commit, remove_members};
 use super::clients::{Clients, admin, links, transactions};
 use super::cluster::Cluster;
 use super::commands::klamm;
@@ -390,6 +390,7 @@ impl Pair {
         let delete = async |it: &mut Client| links::alter(it, &request).await;
         ask(&mut self.home, "the first link is deleted", delete).await?;
         self.other.heal().await?;
+        ask(&mut self.other, "the consumers stop", remove_members).await?;
         let (client, request) = (self.link_client(), self.prepare_creation());
         let request = AlterLinksRequest {
             adopts: true,

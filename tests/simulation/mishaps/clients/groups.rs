@@ -14,6 +14,7 @@ use super::client::{COMMITTED, Client, batches, input_of, records_of};
 use crate::mishaps::history::Register;
 use crate::mishaps::plan::{Partition, Topic};
 use crate::mishaps::wire::{Attempt, Coordinator, Failure, check, text, topic_in};
+use klamm_base::ErrorCode;
 use klamm_base::ids::Offset;
 use klamm_client::cluster::topic_name;
 use klamm_protocol::fields::ByTopic;
@@ -64,6 +65,37 @@ impl GroupMember {
         self.epoch = member.member_epoch;
         Ok(())
     }
+}
+
+/// For members that were cancelled. Their sessions would last longer than the patience of a step.
+pub async fn remove_members(client: &mut Client) -> Attempt<()> {
+    const LEAVING: i32 = -1;
+    let reader = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(text(GROUP).into())
+        .with_member_id(text("reader"))
+        .with_member_epoch(LEAVING);
+    let worker = ShareGroupHeartbeatRequest::default()
+        .with_group_id(text(SHARE_GROUP).into())
+        .with_member_id(text("worker"))
+        .with_member_epoch(LEAVING);
+    let late = worker.clone().with_group_id(text(LATE_SHARE_GROUP).into());
+    let wire = &mut client.wire;
+    let codes = [
+        wire.ask_coordinator(Coordinator::Group(GROUP), 1, &reader)
+            .await?
+            .error_code,
+        wire.ask_coordinator(Coordinator::Group(SHARE_GROUP), 1, &worker)
+            .await?
+            .error_code,
+        wire.ask_coordinator(Coordinator::Group(LATE_SHARE_GROUP), 1, &late)
+            .await?
+            .error_code,
+    ];
+    let absent = [ErrorCode::UnknownMemberId, ErrorCode::GroupIdNotFound].map(|it| it.code());
+    codes
+        .into_iter()
+        .filter(|it| !absent.contains(it))
+        .try_for_each(|it| check("leaving", it))
 }
 
 fn commit_request(group: &str, offset: Offset) -> OffsetCommitRequest {
