@@ -7,13 +7,10 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::header::{HOST, HeaderValue, USER_AGENT};
-use hyper::http::request::Builder;
-use hyper::{Request, Response, StatusCode, Uri};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-
-use crate::security::tls::TlsClient;
 
 pub use http_body_util::LengthLimitError;
 
@@ -32,38 +29,6 @@ pub async fn send(
     // Ends when `sender` and the response are dropped.
     spawn_isolated(connection);
     Ok(sender.send_request(request.map(Full::new)).await?)
-}
-
-/// Like [`send`], to an identity provider. `request` gets the path and the host of `uri`.
-pub(crate) async fn send_to(
-    uri: &Uri,
-    tls: Option<&TlsClient>,
-    request: Builder,
-    body: Bytes,
-) -> Result<Response<Incoming>, String> {
-    let authority = uri.authority().ok_or("the URL has no host")?;
-    let host = authority.host().trim_matches(['[', ']']);
-    let port = uri
-        .port_u16()
-        .unwrap_or(if tls.is_some() { 443 } else { 80 });
-    let query = uri.query().map(|it| format!("?{it}")).unwrap_or_default();
-    let request = request
-        .uri([uri.path(), &query].concat())
-        .header(HOST, authority.as_str());
-    let request = request.body(body).map_err(|error| error.to_string())?;
-    let socket = TcpStream::connect((host, port)).await;
-    let socket = socket.map_err(|error| format!("cannot connect to {host}:{port}: {error}"))?;
-    let Some(tls) = tls else {
-        return send(socket, request)
-            .await
-            .map_err(|error| error.to_string());
-    };
-    let socket = tls.connect(host, socket).await.map_err(|why| {
-        format!("no TLS with {host}:{port}: {why}; the option ssl.truststore.location in sasl.jaas.config names a private authority")
-    })?;
-    send(socket, request)
-        .await
-        .map_err(|error| error.to_string())
 }
 
 /// Reads a body of at most `max_bytes`.

@@ -247,16 +247,21 @@ fn follower_that_cannot_reach_its_leader_leaves_the_isr_and_writes_continue() {
     };
     let cluster = Cluster::start_on(&network.hosts, &["replica.lag.time.max.ms=2000"]);
     let [controller, leader, follower] = controller_first(&cluster);
+    let began = std::time::Instant::now();
     create_on(&cluster, leader, follower);
     network.cut(&[(follower, leader)], || {
         let mut client = cluster.connect(leader);
         assert_eq!(client.try_produce(TOPIC, 0, -1, batch(&[b"x"])), Ok(1));
-        let known = cluster.metadata_at(controller, Some(TOPIC)).unwrap();
-        let in_sync = &known.topics[0].partitions[0].isr_nodes;
-        assert_eq!(
-            in_sync.iter().map(|id| id.0).collect::<Vec<_>>(),
-            [leader as i32 + 1]
-        );
+        assert!(began.elapsed().as_secs() >= 2, "it waits for the follower");
+        // The controller answers the leader before its own node shows the change.
+        let known = cluster.wait_for("an ISR with only the leader", || {
+            let known = cluster.metadata_at(controller, Some(TOPIC))?;
+            let in_sync = known.topics[0].partitions[0].isr_nodes.iter();
+            in_sync
+                .map(|id| id.0)
+                .eq([leader as i32 + 1])
+                .then_some(known)
+        });
         assert_eq!(known.brokers.len(), 3, "no broker is fenced");
     });
     cluster.wait_until_in_sync(TOPIC, 2);

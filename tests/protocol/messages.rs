@@ -108,7 +108,7 @@ proptest! {
     fn every_response_of_a_source_is_walked_to_its_end(seed: u64) {
         let mut walk = WalkResponses { seed, apis: 0 };
         visit_every_request(&mut walk);
-        assert_eq!(walk.apis, 15);
+        assert_eq!(walk.apis, 16);
     }
 }
 

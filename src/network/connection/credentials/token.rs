@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{MECHANISM, Mechanism, SECRET};
 use crate::http;
-use crate::security::sasl::download::read_file;
+use crate::security::sasl::download::{read_file, send_to};
 use crate::security::tls::TlsClient;
 use klamm_base::base64;
 use klamm_base::tasks::blocking;
@@ -221,7 +221,7 @@ impl TokenProvider {
             .header(AUTHORIZATION, format!("Basic {login}"))
             .header(ACCEPT, "application/json")
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        let response = http::send_to(&uri, self.tls.as_ref(), request, form.into()).await?;
+        let response = send_to(&uri, self.tls.as_ref(), request, form.into()).await?;
         let (status, body) = http::read(response, ANSWER_BYTES)
             .await
             .map_err(|_| "the answer is incomplete or larger than 1 MiB")?;

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, LOCATION};
+use hyper::header::{ACCEPT, HOST, LOCATION};
+use hyper::http::request::Builder;
 use hyper::{Request, Response, Uri};
+use tokio::net::TcpStream;
 
 use crate::http;
 use crate::security::tls::TlsClient;
@@ -89,7 +91,7 @@ impl Origin {
         };
         let accepted = "application/json, application/jwk-set+json, */*;q=0.1";
         let request = Request::builder().header(ACCEPT, accepted);
-        http::send_to(uri, tls.as_ref(), request, Bytes::new()).await
+        send_to(uri, tls.as_ref(), request, Bytes::new()).await
     }
 
     /// Reads the stores each time, so that renewed ones apply.
@@ -102,6 +104,38 @@ impl Origin {
         let client = opening.await;
         client.map_err(|why| format!("sasl.jaas.config: {why}"))
     }
+}
+
+/// Sends a request to an identity provider. `request` gets the path and the host of `uri`.
+pub(crate) async fn send_to(
+    uri: &Uri,
+    tls: Option<&TlsClient>,
+    request: Builder,
+    body: Bytes,
+) -> Result<Response<Incoming>, String> {
+    let authority = uri.authority().ok_or("the URL has no host")?;
+    let host = authority.host().trim_matches(['[', ']']);
+    let port = uri
+        .port_u16()
+        .unwrap_or(if tls.is_some() { 443 } else { 80 });
+    let query = uri.query().map(|it| format!("?{it}")).unwrap_or_default();
+    let request = request
+        .uri([uri.path(), &query].concat())
+        .header(HOST, authority.as_str());
+    let request = request.body(body).map_err(|error| error.to_string())?;
+    let socket = TcpStream::connect((host, port)).await;
+    let socket = socket.map_err(|error| format!("cannot connect to {host}:{port}: {error}"))?;
+    let Some(tls) = tls else {
+        return http::send(socket, request)
+            .await
+            .map_err(|error| error.to_string());
+    };
+    let socket = tls.connect(host, socket).await.map_err(|why| {
+        format!("no TLS with {host}:{port}: {why}; the option ssl.truststore.location in sasl.jaas.config names a private authority")
+    })?;
+    http::send(socket, request)
+        .await
+        .map_err(|error| error.to_string())
 }
 
 pub(crate) fn read_file(path: &str) -> Result<Vec<u8>, String> {
