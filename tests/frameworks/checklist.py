@@ -124,7 +124,9 @@ def old_formats() -> None:
         link.verify(table, *names)
     for topic in names:
         equal(contents(topic, SOURCE), contents(topic, TARGET), f"records of {topic}")
-    equal(contents(table, SOURCE)[:3], contents(table, TARGET)[:3], "the first records of the table")
+    equal(
+        contents(table, SOURCE)[:3], contents(table, TARGET)[:3], "the first records of the table"
+    )
     topics.create("copied", 1, TARGET)
     klamm("topic", "copy", "formats.v0", "copied", "--to", TARGET, at=SOURCE)
     theirs, ours = contents("formats.v0", SOURCE), contents("copied", TARGET)

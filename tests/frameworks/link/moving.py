@@ -55,7 +55,11 @@ def streams_failover() -> None:
     """Streams has deleted its intermediate records at the source, and their offsets still wait."""
     shop = Shop("failover", EXACTLY, "classic")
     holder = Producer(
-        {"bootstrap.servers": SOURCE, "transactional.id": "holder", "transaction.timeout.ms": 600_000}
+        {
+            "bootstrap.servers": SOURCE,
+            "transactional.id": "holder",
+            "transaction.timeout.ms": 600_000,
+        }
     )
     holder.init_transactions()
     held = create("failover.held")
