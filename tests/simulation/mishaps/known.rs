@@ -370,8 +370,11 @@ fn plans_with_link() -> Vec<(Bug, Expected, Plan)> {
             Expected(&["ProcessedOffset is * its input is deleted"]),
             linked(
                 1,
-                &[Application, Deletions, Transactions],
-                &[&[Wait(2500), Link(ForcePromotion), Link(Visit(Side::Target))]],
+                &[Application, Deletions, Transactions, LongTransactions],
+                &[
+                    &[Wait(2800), Link(CutLink), Wait(700)],
+                    &[Link(ForcePromotion), Link(Visit(Side::Target))],
+                ],
             ),
         ),
         (
