@@ -13,6 +13,7 @@ mod cluster;
 mod compaction;
 mod crash;
 mod disk_faults;
+mod doctor;
 mod documents;
 mod every_api;
 mod http;

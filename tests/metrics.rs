@@ -285,6 +285,8 @@ fn the_lag_of_a_share_group_leaves_out_accepted_records() {
 
 /// `tests/tls` checks it.
 const ONLY_WITH_TLS: &str = "klamm_certificate_expiry_timestamp_seconds";
+/// `tests/doctor/lag.rs` checks it.
+const ONLY_IF_UNKNOWN: &str = "klamm_consumergroup_unknown_partitions";
 /// Metrics with this prefix have a series for each follower; see `tests/cluster/progress.rs`.
 const ONLY_WITH_FOLLOWERS: &str = "klamm_follower_";
 
@@ -334,6 +336,7 @@ fn exported_metrics_are_the_documented_ones() {
     let documented = documented();
     let missing: Vec<_> = documented
         .difference(&exported)
+        .filter(|name| *name != ONLY_IF_UNKNOWN)
         .filter(|name| *name != ONLY_WITH_TLS && !name.starts_with(ONLY_WITH_FOLLOWERS))
         .collect();
     assert!(

@@ -8,6 +8,41 @@ pub fn lag(committed: Offset, log_start: Offset, end: Offset) -> i64 {
     end.saturating_sub(committed.max(log_start)).max(0)
 }
 
+/// The age of the oldest unread record, in milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Age {
+    /// Nothing is unread, except for markers and aborted records.
+    NoRecord,
+    Exactly(i64),
+    AtLeast(i64),
+    Unknown,
+}
+
+impl Age {
+    pub fn least_ms(self) -> Option<i64> {
+        match self {
+            Self::NoRecord => Some(0),
+            Self::Exactly(ms) | Self::AtLeast(ms) => Some(ms),
+            Self::Unknown => None,
+        }
+    }
+
+    pub fn is_known(self) -> bool {
+        matches!(self, Self::NoRecord | Self::Exactly(_))
+    }
+
+    /// The age for two partitions together.
+    pub fn oldest(self, other: Self) -> Self {
+        let ms = self.least_ms().max(other.least_ms()).unwrap_or(0);
+        match (self, other) {
+            (Self::NoRecord, age) | (age, Self::NoRecord) => age,
+            (Self::Unknown, Self::Unknown) => Self::Unknown,
+            (Self::Exactly(_), Self::Exactly(_)) => Self::Exactly(ms),
+            _ => Self::AtLeast(ms),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

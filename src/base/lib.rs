@@ -12,6 +12,7 @@ pub mod crash_point;
 pub mod deliberate_bug;
 pub mod disk;
 pub mod events;
+pub mod findings;
 #[cfg(debug_assertions)]
 pub mod generated_page;
 pub mod home;
@@ -37,6 +38,7 @@ pub mod time;
 pub mod topic_name;
 pub mod units;
 pub mod visible;
+pub mod words;
 
 pub use api_error::ApiError;
 /// Kafka's error codes. The absence of an error (code 0) is `Ok` or `None`, never a value of this

@@ -7,6 +7,7 @@ pub mod bucket;
 pub mod client_metrics;
 pub mod cluster_view;
 pub mod delivery;
+pub mod doctor;
 pub mod front;
 pub mod links;
 pub mod membership;
@@ -88,6 +89,7 @@ pub struct Broker {
     pub shares: Shares,
     pub transactions: Transactions,
 
+    pub doctor: doctor::Doctor,
     pub front: front::Front,
 }
 

@@ -1,13 +1,16 @@
-//! Selects topics by names and patterns, and asks before deleting them.
+//! Selects topics by names and patterns, and asks before a change deletes anything.
 
 use std::io::{self, BufRead, IsTerminal};
 
 use super::connect::existing_topic;
 use super::error::{CliError, Result};
 use super::output::note;
+use super::settings::Setting;
 use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
+use klamm_client::configs::{ConfigChange, ConfigResource};
+use klamm_client::deletions::Loss;
 use klamm_client::name::NameOrPattern;
 use klamm_client::watch::PartitionCounts;
 use klamm_client::words::plural;
@@ -72,6 +75,45 @@ pub async fn confirm_deletion(noun: &str, names: &[String], yes: bool) -> Result
     match is_confirmed(&format!("Delete {count}?")).await {
         true => Ok(()),
         false => Err(CliError::failed("nothing was deleted")),
+    }
+}
+
+/// Says what a change deletes, and asks at a terminal. A script only gets the warning, and continues.
+pub async fn confirm_loss(loss: &Loss, yes: bool) -> Result {
+    let Some(warning) = loss.warning() else {
+        return Ok(());
+    };
+    note(format!("warning: {}", escaped(&warning)));
+    let is_watched = io::stdin().is_terminal() && io::stderr().is_terminal();
+    if yes || !is_watched || is_confirmed("Delete these records?").await {
+        return Ok(());
+    }
+    Err(CliError::failed("nothing was changed"))
+}
+
+/// Like [`confirm_loss`], for configs. `typed` are the settings as the user has given them.
+pub async fn confirm_changes(
+    client: &Client,
+    resource: &ConfigResource,
+    changes: &[ConfigChange],
+    typed: &[Setting],
+    yes: bool,
+) -> Result {
+    warn_of_units(typed);
+    let loss = client.loss_of_changes(resource, changes).await;
+    // A change that the broker refuses deletes nothing. The caller reports that error.
+    if loss.warning().is_some()
+        && let Err(error) = client.alter_configs(resource, changes, true).await
+        && error.code().is_some_and(|code| !code.is_retriable())
+    {
+        return Ok(());
+    }
+    confirm_loss(&loss, yes).await
+}
+
+pub fn warn_of_units(settings: &[Setting]) {
+    for warning in settings.iter().filter_map(|it| it.unit_warning.as_ref()) {
+        note(format!("warning: {warning}"));
     }
 }
 

@@ -52,6 +52,9 @@ pub enum CliError {
         all: usize,
         what: &'static str,
     },
+    /// The output says what is missing.
+    #[error("{0} is incomplete")]
+    Incomplete(&'static str),
     /// An error in a stream of items. The items before it were processed.
     #[error("stopped; {} {} already processed", plural(*done as i64, what), if *done == 1 { "was" } else { "were" })]
     Stopped { done: u64, what: &'static str },
@@ -123,7 +126,7 @@ impl CliError {
         ExitCode::from(match self {
             _ if self.is_broken_pipe() => 0,
             Self::Usage(_) => 2,
-            Self::Partly { .. } | Self::Stopped { .. } => 3,
+            Self::Partly { .. } | Self::Stopped { .. } | Self::Incomplete(_) => 3,
             Self::Interrupted => Self::INTERRUPTED,
             _ => 1,
         })
@@ -160,6 +163,7 @@ impl CliError {
                 (failed < all).then(|| "see the errors above; the others were successful".into())
             }
             Self::Stopped { .. }
+            | Self::Incomplete(_)
             | Self::Bench(_)
             | Self::Usage(_)
             | Self::File { .. }

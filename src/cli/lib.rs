@@ -12,6 +12,7 @@ mod config;
 pub mod config_import;
 mod connect;
 mod consume;
+mod doctor;
 mod dump;
 mod error;
 mod files;
@@ -48,7 +49,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 pub use self::version::Source;
 
 const AFTER_HELP: &str = "\
-Commands connect to 127.0.0.1:9092, unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another broker. Most of them also work with Kafka; backup, link, health and parts of cluster need klamm. serve, dump, completion, man, version, config keys and config import need no broker. --output json prints output for programs.
+Commands connect to 127.0.0.1:9092, unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another broker. Most of them also work with Kafka; doctor, backup, link, health and parts of cluster need klamm. serve, dump, completion, man, version, config keys and config import need no broker. --output json prints output for programs.
 
 Topics, groups and transactional ids are arguments. The options of Kafka's tools do the same: --topic orders, --group billing, --transactional-id payments-1.
 
@@ -77,6 +78,8 @@ enum Command {
     Produce(produce::ProduceArgs),
     /// Read records from topics
     Consume(consume::ConsumeArgs),
+    /// List what went wrong for clients, and what helps
+    Doctor(doctor::DoctorArgs),
     /// Register, show, check and delete schemas
     Schema(schema::SchemaArgs),
     /// Show groups, their lag and members, and reset their offsets
@@ -134,6 +137,7 @@ pub fn run(words: Vec<OsString>, source: Source) -> ExitCode {
         Command::Topic(args) => topic::run(args),
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) => consume::run(args),
+        Command::Doctor(args) => doctor::run(args),
         Command::Schema(args) => schema::run(args),
         Command::Group(args) => group::run(args),
         Command::Share(args) => share::run(args),

@@ -7,12 +7,15 @@ use std::str::FromStr;
 
 use klamm_base::config::def::{Scope, TOPIC};
 use klamm_base::config::key::Update;
+use klamm_client::deletions::unit_warning;
 
 /// A key and its new value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
     pub key: String,
     pub value: String,
+    /// Set if the user has probably forgotten a unit.
+    pub unit_warning: Option<String>,
 }
 
 impl FromStr for Setting {
@@ -23,6 +26,7 @@ impl FromStr for Setting {
             Some((key, value)) if !key.trim().is_empty() => Ok(Self {
                 key: key.trim().to_owned(),
                 value: value.trim().to_owned(),
+                unit_warning: unit_warning(key.trim(), value.trim()),
             }),
             _ => Err("expected KEY=VALUE".into()),
         }

@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 
 use klamm_base::ErrorCode;
+use klamm_base::words::quoted;
 use klamm_client::balance::STATE_SUBJECT;
 use klamm_client::bucket::{OWNER_SUBJECT, POINTS_SUBJECT};
 use klamm_client::registry::RegistryError;
@@ -221,15 +222,6 @@ fn after<'a>(subject: &'a str, mark: &str) -> Option<&'a str> {
     rest.split_whitespace().next()
 }
 
-/// An argument for a shell.
-pub fn quoted(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@:/".contains(c);
-    match text.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
-}
-
 fn on_topic(command: &str) -> &'static str {
     match command {
         "produce" | "topic copy" => "write",
@@ -347,11 +339,5 @@ mod tests {
         assert_eq!(right(InvalidRecord, "topic t", "produce", "alice"), None);
         let tip = right(TopicAuthorizationFailed, "topic t", "consume", ANONYMOUS).unwrap();
         assert!(tip.starts_with("log in with --user NAME"), "{tip}");
-    }
-
-    #[test]
-    fn names_are_quoted_for_a_shell() {
-        assert_eq!(quoted("orders-1"), "orders-1");
-        assert_eq!(quoted("it's"), r"'it'\''s'");
     }
 }

@@ -79,6 +79,16 @@ pub enum ConfigChange {
     Subtract { name: String, value: String },
 }
 
+impl ConfigChange {
+    pub fn name(&self) -> &str {
+        let (Self::Set { name, .. }
+        | Self::Delete { name }
+        | Self::Append { name, .. }
+        | Self::Subtract { name, .. }) = self;
+        name
+    }
+}
+
 impl ConfigResource {
     fn wire(&self) -> (i8, String) {
         match self {
@@ -216,15 +226,27 @@ impl Client {
         &self,
         topics: &[&str],
     ) -> Result<BTreeMap<String, Result<Vec<ConfigEntry>, ClientError>>, ClientError> {
+        self.describe_keys(topics, None).await
+    }
+
+    /// With `keys`, returns only these, and their synonyms.
+    pub(crate) async fn describe_keys(
+        &self,
+        topics: &[&str],
+        keys: Option<&[&'static str]>,
+    ) -> Result<BTreeMap<String, Result<Vec<ConfigEntry>, ClientError>>, ClientError> {
         let row = |name: &&str| {
             let (resource_type, name) = ConfigResource::Topic((*name).to_owned()).wire();
             DescribeConfigsResource::default()
                 .with_resource_type(resource_type)
                 .with_resource_name(StrBytes::from_string(name))
-                .with_configuration_keys(None)
+                .with_configuration_keys(
+                    keys.map(|all| all.iter().map(|it| (*it).into()).collect()),
+                )
         };
-        let request =
-            DescribeConfigsRequest::default().with_resources(topics.iter().map(row).collect());
+        let request = DescribeConfigsRequest::default()
+            .with_resources(topics.iter().map(row).collect())
+            .with_include_synonyms(keys.is_some());
         let response = self.send_any(&request).await?;
         let entries = |result: DescribeConfigsResult| {
             let name = result.resource_name.to_string();

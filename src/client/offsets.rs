@@ -27,6 +27,8 @@ const NEW_LEADER_PATIENCE: Duration = Duration::from_secs(1);
 pub enum OffsetSpec {
     /// The first existing record.
     Earliest,
+    /// The first record on the disk of the leader (KIP-405).
+    EarliestLocal,
     /// After the last record that consumers may read.
     Latest,
     /// The record with the largest timestamp (KIP-734).
@@ -42,6 +44,7 @@ impl OffsetSpec {
             Self::Latest => -1,
             Self::Earliest => -2,
             Self::MaxTimestamp => -3,
+            Self::EarliestLocal => -4,
             Self::Timestamp(at) => at,
         }
     }

@@ -20,7 +20,8 @@ use crate::state::required;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::access::AclOperation::{Describe, DescribeConfigs, Read, Write};
-use klamm_base::metadata::access::AclResourceType::{Group, Topic};
+use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_client::Client;
 use klamm_client::redrive::{Redrive, RedriveError, RedriveOptions, TOPIC_KEY, progress_group};
 use klamm_web::{Caller, Error, Request, Response, compute, response};
 
@@ -56,31 +57,6 @@ struct Wish {
     forget_skipped: bool,
 }
 
-/// The letters near the end of the topic that were not sent back. The overview asks for every share group,
-/// so the answer is null instead of an error if the group has no such topic, or if a right is missing. It
-/// leaves out offline partitions, which the status reports.
-pub async fn newest(calls: Arc<Calls>, request: Request) -> Result<Response, Error> {
-    let group = required(&request, "name")?;
-    let caller = request.caller;
-    let may = |operation, kind, name: &str| caller.session.may_quietly(operation, kind, name);
-    let mut from = None;
-    if may(Describe, Group, &group)
-        && may(DescribeConfigs, Group, &group)
-        && may(Describe, Group, &progress_group(&group))
-    {
-        from = caller.client().dead_letter_topic(&group).await?;
-    }
-    let Some(from) = from.filter(|topic| may(Read, Topic, topic)) else {
-        return Ok(response::json(&Value::Null));
-    };
-    let options = options(group, false, false);
-    let count = async |run: Option<Redrive>| match run {
-        Some(run) => Ok(json!(run.newest().await.map_err(explained)?)),
-        None => Ok(Value::Null),
-    };
-    on_thread(calls, caller, from, options, true, count).await
-}
-
 /// Changes nothing.
 pub async fn count(calls: Arc<Calls>, request: Request) -> Result<Response, Error> {
     redrive(calls, request, false).await
@@ -106,27 +82,31 @@ async fn redrive(
     check_topic(&caller, Read, &from)?;
 
     let wish: Wish = request.json().await?;
-    let options = options(group, execute, execute && wish.forget_skipped);
+    let sends_for = execute.then(|| group.clone());
+    let options = RedriveOptions {
+        group,
+        execute,
+        forget_skipped: execute && wish.forget_skipped,
+        read_max_bytes: READ_BYTES,
+    };
     let session = caller.session.clone();
-    let missing = Error::new(404, format!("topic {from} does not exist"));
-    let work = async move |run: Option<Redrive>| {
-        let mut run = run.ok_or(missing)?;
+    let work = async move |client: Arc<Client>| {
+        let topic = match client.topic(&from, false).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                return Err(Error::new(404, format!("topic {from} does not exist")));
+            }
+            topic => topic?,
+        };
+        let mut run = Redrive::open(client, &topic, options)
+            .await
+            .map_err(explained)?;
         let mut answer = work_for_a_while(&mut run, wish).await;
         let topics = run.summary().records.keys();
         let unwritable = topics.filter(|topic| !session.may_quietly(Write, Topic, topic));
         answer["unwritable"] = json!(unwritable.collect::<Vec<_>>());
-        Ok(answer)
+        Ok(response::json(&answer))
     };
-    on_thread(calls, caller, from, options, false, work).await
-}
-
-fn options(group: String, execute: bool, forget_skipped: bool) -> RedriveOptions {
-    RedriveOptions {
-        group,
-        execute,
-        forget_skipped,
-        read_max_bytes: READ_BYTES,
-    }
+    on_thread(calls, caller, sends_for, work).await
 }
 
 /// An error is a part of the answer, because the records before it were sent.
@@ -174,43 +154,27 @@ async fn work_for_a_while(run: &mut Redrive, wish: Wish) -> Value {
     })
 }
 
-/// Opens a run, and passes it to `work`; `None` if the topic does not exist yet. Decompressing and
-/// compressing records would block the runtime's threads.
-async fn on_thread(
+/// Gives `work` a thread and a client. Decompressing and compressing records would block the runtime's threads.
+pub async fn on_thread<T: Send + 'static>(
     calls: Arc<Calls>,
     caller: Arc<Caller>,
-    from: String,
-    options: RedriveOptions,
-    leaves_out_offline: bool,
-    work: impl AsyncFnOnce(Option<Redrive>) -> Result<Value, Error> + Send + 'static,
-) -> Result<Response, Error> {
+    sends_for: Option<String>,
+    work: impl AsyncFnOnce(Arc<Client>) -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
     let admitted = calls.admit(Call {
         principal: caller.session.principal().to_string(),
-        sends_for: options.execute.then(|| options.group.clone()),
+        sends_for,
     })?;
     let runtime = Handle::current();
     let answer = compute(move || {
         let _admitted = admitted;
         let lent = caller.lend_client();
-        let client = lent.client.clone();
-        let working = async {
-            let mut topic = match client.topic(&from, false).await {
-                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
-                    return work(None).await;
-                }
-                topic => topic?,
-            };
-            if leaves_out_offline {
-                topic.partitions.retain(|it| it.leader.is_some());
-            }
-            let run = Redrive::open(client, &topic, options).await;
-            work(Some(run.map_err(explained)?)).await
-        };
+        let working = work(lent.client.clone());
         // A run may end at any moment: the next one repeats its last attempt.
         runtime.block_on(caller.node.stop().run_until_cancelled(working))
     });
     let stopping = || Error::new(503, "the node is stopping");
-    Ok(response::json(&answer.await?.ok_or_else(stopping)??))
+    answer.await?.ok_or_else(stopping)?
 }
 
 fn explained(error: RedriveError) -> Error {

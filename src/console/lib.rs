@@ -12,12 +12,12 @@ mod empty_topic;
 mod events;
 mod groups;
 mod messages;
+mod problems;
 mod produce;
 mod reset;
 mod rights;
 mod settings;
 mod state;
-mod stillness;
 mod throughput;
 mod topics;
 
@@ -69,6 +69,13 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
         .needs(DescribeConfigs, TOPIC);
     all.add(Method::PUT, "/topics/{topic}/settings", settings::alter)
         .needs(AlterConfigs, TOPIC);
+    all.add(
+        Method::POST,
+        "/topics/{topic}/settings-preview",
+        settings::preview,
+    )
+    .needs(DescribeConfigs, TOPIC)
+    .is_reading = true;
 
     messages::add_routes(&mut all);
     all.add(Method::POST, "/topics/{topic}/messages", produce::send)
@@ -117,7 +124,7 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
         prefixes: all.prefixes,
         state: Arc::new(dead_letters::Calls::default()),
     };
-    letters.add(Method::GET, "/group/dead-letters", dead_letters::newest);
+    letters.add(Method::GET, "/problems", problems::list);
     letters
         .add(Method::POST, "/group/redrive-preview", dead_letters::count)
         .is_reading = true;

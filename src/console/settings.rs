@@ -11,6 +11,7 @@ use klamm_base::config::key::{Allowed, Key, Type};
 use klamm_base::config::replicas::MIN_INSYNC_REPLICAS;
 use klamm_base::metadata::access::AclOperation;
 use klamm_client::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
+use klamm_client::deletions::least_without_unit;
 use klamm_web::{Error, Request, Response, response};
 
 /// A value without units, as Kafka's requests need it. The broker reports unknown keys.
@@ -81,8 +82,29 @@ pub async fn get(_: Arc<Console>, request: Request) -> Result<Response, Error> {
     Ok(response::json(&rows.collect::<Vec<_>>()))
 }
 
-/// The body has the new value of each key, or null for its default.
 pub async fn alter(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+    let (topic, changes) = changes(&mut request).await?;
+    request
+        .caller
+        .client()
+        .alter_configs(&topic, &changes, false)
+        .await?;
+    Ok(response::no_content())
+}
+
+/// What [`alter`] would delete.
+pub async fn preview(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+    let (topic, changes) = changes(&mut request).await?;
+    let loss = request
+        .caller
+        .client()
+        .loss_of_changes(&topic, &changes)
+        .await;
+    Ok(response::json(&json!({ "warning": loss.warning() })))
+}
+
+/// The body has the new value of each key, or null for its default.
+async fn changes(request: &mut Request) -> Result<(ConfigResource, Vec<ConfigChange>), Error> {
     let mut changes = Vec::new();
     for (name, value) in request.json::<BTreeMap<String, Option<String>>>().await? {
         changes.push(match value.map(|it| plain(&name, &it)).transpose()? {
@@ -90,13 +112,10 @@ pub async fn alter(_: Arc<Console>, mut request: Request) -> Result<Response, Er
             None => ConfigChange::Delete { name },
         });
     }
-    let topic = ConfigResource::Topic(request.param("topic").into());
-    request
-        .caller
-        .client()
-        .alter_configs(&topic, &changes, false)
-        .await?;
-    Ok(response::no_content())
+    Ok((
+        ConfigResource::Topic(request.param("topic").into()),
+        changes,
+    ))
 }
 
 fn changeable() -> impl Iterator<Item = &'static Key> {
@@ -139,5 +158,6 @@ fn row(key: &Key, value: Option<&str>, default: Option<&str>) -> Value {
         "meaning": key.doc(),
         "allowed": key.allowed.to_string(),
         "choices": choices,
+        "least_without_unit": least_without_unit(key.name),
     })
 }

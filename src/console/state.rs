@@ -1,10 +1,7 @@
 //! What the handlers of the console share.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::thread::available_parallelism;
-
-use parking_lot::Mutex;
 
 use klamm_base::ids::TimestampMs;
 use klamm_registry::Registry;
@@ -24,8 +21,6 @@ pub struct Console {
     reads: Arc<Pool>,
     pub search_threads: Threads,
     pub page_threads: Threads,
-    /// Since when the offsets of groups have not changed; see `stillness.rs`.
-    pub seen_offsets: Mutex<HashMap<u64, (u64, TimestampMs)>>,
 }
 
 impl Console {
@@ -37,7 +32,6 @@ impl Console {
             reads: Pool::new(READS),
             search_threads: Threads::new((cores / CORES_PER_SEARCH).max(1)),
             page_threads: Threads::new(PAGE_THREADS),
-            seen_offsets: Mutex::default(),
         }
     }
 

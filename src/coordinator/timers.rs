@@ -5,12 +5,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
+use std::ops::Range;
+use std::time::Duration;
 
 use klamm_base::time::Mono;
 
 #[derive(Debug)]
 pub struct Timers<K> {
-    queue: BTreeMap<(Mono, u64), K>,
+    /// Each key with the time of its last [renewal](Self::renew).
+    queue: BTreeMap<(Mono, u64), (K, Option<Mono>)>,
     by_key: HashMap<K, (Mono, u64), foldhash::fast::RandomState>,
     sequence: u64,
 }
@@ -28,12 +31,31 @@ impl<K> Default for Timers<K> {
 impl<K: Clone + Eq + Hash> Timers<K> {
     /// Sets or moves the deadline of `key`.
     pub fn schedule(&mut self, key: K, deadline: Mono) {
+        self.set(key, None, deadline);
+    }
+
+    /// The same for a session, which begins again now.
+    pub fn renew(&mut self, key: K, now: Mono, timeout: Duration) {
+        self.set(key, Some(now), now + timeout);
+    }
+
+    /// The time from the last renewal to the deadline.
+    pub fn session(&self, key: &K) -> Option<Range<Mono>> {
+        let at = self.by_key.get(key)?;
+        Some(self.queue[at].1?..at.0)
+    }
+
+    pub fn deadline(&self, key: &K) -> Option<Mono> {
+        self.by_key.get(key).map(|at| at.0)
+    }
+
+    fn set(&mut self, key: K, renewed: Option<Mono>, deadline: Mono) {
         self.sequence += 1;
         let at = (deadline, self.sequence);
         if let Some(old) = self.by_key.insert(key.clone(), at) {
             self.queue.remove(&old);
         }
-        self.queue.insert(at, key);
+        self.queue.insert(at, (key, renewed));
     }
 
     /// Sets the deadline of `key` unless it has an earlier one.
@@ -59,7 +81,7 @@ impl<K: Clone + Eq + Hash> Timers<K> {
             .queue
             .first_entry()
             .filter(|first| first.key().0 <= now)?;
-        let key = due.remove();
+        let (key, _) = due.remove();
         self.by_key.remove(&key);
         Some(key)
     }

@@ -75,6 +75,7 @@ pub(super) fn assemble(
         )),
         publishing: Mutex::default(),
         failovers: Default::default(),
+        doctor: Default::default(),
         front: Default::default(),
         clock,
     };

@@ -147,20 +147,7 @@ impl Observed {
         };
         self.collect_partitions(out, is_stuck);
         self.collect_cleaner(out);
-        let mut groups = runtime.block_on(broker.groups.gauges());
-        for offsets in groups.iter_mut().flat_map(|group| &mut group.topics) {
-            let topic = broker.replicas.topic(&offsets.topic);
-            for committed in &mut offsets.partitions {
-                let partition = topic
-                    .as_ref()
-                    .and_then(|topic| topic.partition(committed.partition));
-                let readable = partition
-                    .filter(|it| !is_stuck(it))
-                    .and_then(|partition| partition.readable());
-                committed.readable = readable.map(|offsets| (offsets.start, offsets.end));
-            }
-        }
-        out.groups(groups);
+        out.groups(runtime.block_on(broker.group_gauges()));
         out.links(runtime.block_on(self.links.gauges()));
         if let Some(gauges) = self.tier.gauges() {
             out.bucket(&gauges);

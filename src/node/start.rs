@@ -399,6 +399,7 @@ impl Start {
         self.restarting("balancing", broker, balancing::run);
         self.restarting("agreement", broker, agreement::run);
         self.restarting("event-copies", broker, events::copy);
+        self.restarting("doctor", broker, klamm_broker::doctor::rounds::run);
         self.restarting("standing", broker, standing::report);
         self.restarting("node-search", broker, move |broker, stop| {
             others::return_to(broker, places.clone(), stop)

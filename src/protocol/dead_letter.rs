@@ -17,3 +17,8 @@ pub fn is_header_of_broker(name: &[u8]) -> bool {
     let name = name.strip_prefix(HEADER_PREFIX.as_bytes());
     name.is_some_and(|name| HEADERS.iter().any(|it| it.as_bytes() == name))
 }
+
+/// The group that stores which dead letters of `group` were sent back.
+pub fn progress_group(group: &str) -> String {
+    format!("klamm-redrive-{group}")
+}

@@ -23,7 +23,7 @@ pub enum Front {
 
 /// An invalid length (Kafka's `InvalidReceiveException`). The connection must be closed.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-#[error("{}a frame has {length} bytes, but only 0 to {limit} are allowed (socket.request.max.bytes)", self.other_protocol())]
+#[error("{}a frame has {length} bytes, but only 0 to {limit} are allowed (socket.request.max.bytes)", self.other_protocol().map_or(String::new(), |it| format!("{it}: ")))]
 pub struct InvalidFrame {
     pub length: i32,
     pub limit: usize,
@@ -32,14 +32,14 @@ pub struct InvalidFrame {
 impl InvalidFrame {
     /// Recognizes other protocols in the four bytes of the length. The number alone would not help
     /// the reader of the log.
-    fn other_protocol(&self) -> &'static str {
+    pub fn other_protocol(&self) -> Option<&'static str> {
         match &self.length.to_be_bytes() {
             // A handshake record of SSL 3.0 or any TLS.
-            [0x16, 0x03, ..] => "the client uses TLS, but this listener does not: ",
+            [0x16, 0x03, ..] => Some("the client uses TLS, but this listener does not"),
             b"GET " | b"POST" | b"PUT " | b"HEAD" | b"DELE" | b"OPTI" | b"HTTP" => {
-                "the client uses HTTP, but this listener uses the Kafka protocol: "
+                Some("the client uses HTTP, but this listener uses the Kafka protocol")
             }
-            _ => "",
+            _ => None,
         }
     }
 }

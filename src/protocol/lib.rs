@@ -7,6 +7,7 @@ pub mod balance;
 pub mod bucket;
 mod codec;
 pub mod dead_letter;
+pub mod doctor;
 pub mod events;
 pub mod fields;
 pub mod frame;

@@ -309,10 +309,12 @@ pub enum Purpose {
     Stream = 12,
     /// The steps of a restore point. Commits wait for their responses. Needs level 3 of `klamm.version`.
     Backup = 13,
+    /// Questions about the lag of groups. Responses wait for disks. Needs level 3 of `klamm.version`.
+    Lag = 14,
 }
 
 impl Purpose {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::Quorum,
         Self::Control,
         Self::Requests,
@@ -327,6 +329,7 @@ impl Purpose {
         Self::Callback,
         Self::Stream,
         Self::Backup,
+        Self::Lag,
     ];
 
     /// Whether the connection is watched. The others have short timeouts or their own heartbeats.

@@ -7,6 +7,7 @@ mod api;
 mod capacity;
 mod decide;
 mod errors;
+mod events;
 mod model;
 mod rights;
 mod service;

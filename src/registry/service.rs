@@ -8,12 +8,12 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::capacity;
 use crate::decide::cache::Cache;
 use crate::decide::scene::{Age, Decision, Scene};
 use crate::model::record::Record;
 use crate::store::reader::{Reader, View};
 use crate::store::writer::Writer;
+use crate::{capacity, events};
 use klamm_broker::api::session::Session;
 use klamm_network::quota::QuotaKind;
 use klamm_web::{Error, Node, Threads, Turns, quota};
@@ -132,6 +132,12 @@ impl Service {
             {
                 view = newer;
                 decision = self.decide(job, &view, Age::Current).await?;
+            }
+            for event in events::of_deletions(&decision.records) {
+                job.session
+                    .broker
+                    .events()
+                    .record(event.by(job.session.actor()));
             }
             Ok(decision.answer)
         };

@@ -1,6 +1,7 @@
 //! The partitions that this broker serves: logs with their roles, waiting requests, fetch
 //! sessions, and replication streams.
 
+pub mod aborted;
 pub mod acknowledgement;
 pub mod disk_queues;
 pub mod fetch;

@@ -291,11 +291,12 @@ fn records_are_found_by_key_and_by_text() {
     at.ok_with(&input, "produce orders -K :");
     let ran = at.run("consume orders --key 7 --from-beginning -e");
     assert_eq!(ran.stdout, "value 7\nvalue 27\nvalue 47\n");
-    assert!(
-        ran.stderr.contains("by Kafka's default partitioner"),
-        "{}",
-        ran.stderr
-    );
+    // Other clients choose other partitions for a key.
+    for partition in 0..6 {
+        at.ok_with("x\n", &format!("produce orders -k any -p {partition}"));
+    }
+    let found = at.ok("consume orders --key any --from-beginning -e");
+    assert_eq!(found, "x\n".repeat(6));
     assert_eq!(
         at.ok("consume orders --grep '^value 5[01]$' --from-beginning -e")
             .lines()

@@ -1,7 +1,7 @@
 //! The schema registry, the REST proxy and the console, as HTTP clients see them.
 
 pub mod client;
-mod secured;
+pub mod secured;
 
 mod commands;
 mod console;

@@ -47,6 +47,8 @@ pub enum Kind {
     TopicCreated,
     PartitionsAdded,
     TopicDeleted,
+    RecordsDeleted,
+    SchemasDeleted,
     TopicRestored,
     ConfigChanged,
     UserChanged,
@@ -62,6 +64,7 @@ pub enum Kind {
 
     GroupRebalance,
     MemberRemoved,
+    DeletedUnread,
 
     /// A kind of a later version.
     #[serde(other)]
@@ -92,8 +95,9 @@ impl Kind {
             }
             TopicCreated | PartitionsAdded | TopicDeleted | TopicRestored | ConfigChanged
             | UserChanged | UserDeleted | QuotaChanged | AclCreated | AclDeleted | OffsetsReset
-            | OffsetsDeleted | GroupDeleted | LinkChanged | MirrorChanged => Part::Changes,
-            GroupRebalance | MemberRemoved => Part::Groups,
+            | OffsetsDeleted | GroupDeleted | LinkChanged | MirrorChanged | RecordsDeleted
+            | SchemasDeleted => Part::Changes,
+            GroupRebalance | MemberRemoved | DeletedUnread => Part::Groups,
         }
     }
 }
@@ -121,6 +125,9 @@ pub struct Event {
     pub nodes: Vec<BrokerId>,
     pub topics: Topics,
     pub group: Option<String>,
+    /// A subject of the schema registry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
     pub by: Option<Actor>,
 }
 
@@ -141,6 +148,7 @@ impl Event {
             nodes: Vec::new(),
             topics: Topics::default(),
             group: None,
+            subject: None,
             by: None,
         }
     }
@@ -177,6 +185,7 @@ impl Event {
             + 4 * self.nodes.len()
             + self.topics.size()
             + self.group.as_ref().map_or(0, String::len)
+            + self.subject.as_ref().map_or(0, String::len)
             + by.map_or(0, |by| by.principal.len() + by.address.len())
     }
 

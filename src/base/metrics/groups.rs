@@ -1,13 +1,14 @@
 //! Metrics of the groups that this broker coordinates: their states, members and lag.
 //!
-//! The lag is computed in each scrape ([`lag`]). A broker knows it only for partitions that it hosts.
+//! In each scrape, the coordinator asks the leaders of the partitions for the lag.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::def::metrics;
 use super::samples::{Label, Samples};
-use crate::lag::lag;
+use super::share;
+use crate::lag::Age;
 
 metrics! {
     /// Groups that this broker coordinates. Lag and offsets have the names of the widespread
@@ -46,6 +47,13 @@ metrics! {
     /// Largest lag of a group in any partition of a topic.
     pub MAX_LAG = gauge "klamm_consumergroup_max_lag" ["consumergroup", "topic"];
 
+    /// Age of the oldest unread record, by its timestamp; 0 if there is none. Also for share groups.
+    pub LAG_SECONDS = gauge "klamm_consumergroup_lag_seconds" ["consumergroup", "topic", "partition"];
+
+    /// Partitions of a group whose `lag` or `age` is unknown, so that its other series may be too low. The lag
+    /// needs a leader. The age also needs the record on the leader's disk. There is no series for 0.
+    pub UNKNOWN_PARTITIONS = gauge "klamm_consumergroup_unknown_partitions" ["consumergroup", "topic", "unknown"];
+
     /// Committed offsets.
     pub COMMITS = counter "kafka_server_group_coordinator_metrics_offset_commit" [];
 }
@@ -82,6 +90,7 @@ pub struct GroupGauges {
     pub group: Arc<str>,
     pub state: GroupState,
     pub members: usize,
+    pub is_share: bool,
     /// Its committed offsets; each topic occurs once.
     pub topics: Vec<TopicOffsets>,
 }
@@ -96,14 +105,13 @@ pub struct TopicOffsets {
 pub struct CommittedOffset {
     pub partition: i32,
     pub offset: i64,
-    /// Log start offset and high watermark; `None` if this broker does not host the partition.
-    pub readable: Option<(i64, i64)>,
+    pub lag: Option<i64>,
+    pub age: Age,
 }
 
-impl CommittedOffset {
-    fn lag(&self) -> Option<i64> {
-        let (log_start, high_watermark) = self.readable?;
-        Some(lag(self.offset, log_start, high_watermark))
+impl TopicOffsets {
+    fn lags(&self) -> impl Iterator<Item = i64> {
+        self.partitions.iter().filter_map(|it| it.lag)
     }
 }
 
@@ -116,14 +124,21 @@ impl Samples {
             group,
             state,
             members,
+            is_share,
             topics,
         } in groups
         {
             by_state[state as usize] += 1;
             self.add(&MEMBERS, &[(&group).into()], members);
             for topic in topics {
-                offsets += topic.partitions.len();
-                self.offsets(&group, &topic);
+                if !is_share {
+                    offsets += topic.partitions.len();
+                    self.offsets(&group, &topic);
+                } else if let Some(lag) = topic.lags().reduce(i64::saturating_add) {
+                    self.add(&share::LAG, &[(&group).into(), (&topic.topic).into()], lag);
+                }
+                self.ages(&group, &topic);
+                self.unknown_partitions(&group, &topic);
             }
         }
         self.add(&GROUPS, &[], by_state.iter().sum::<i64>());
@@ -136,13 +151,14 @@ impl Samples {
         self.add(&OFFSETS, &[], offsets);
     }
 
-    fn offsets(&mut self, group: &Arc<str>, TopicOffsets { topic, partitions }: &TopicOffsets) {
+    fn offsets(&mut self, group: &Arc<str>, offsets: &TopicOffsets) {
+        let TopicOffsets { topic, partitions } = offsets;
         let of_topic = [Label::from(group), topic.into()];
         if self.per_partition {
             for committed in partitions {
                 let labels = [group.into(), topic.into(), committed.partition.into()];
                 self.add(&CURRENT_OFFSET, &labels, committed.offset);
-                if let Some(lag) = committed.lag() {
+                if let Some(lag) = committed.lag {
                     self.add(&LAG, &labels, lag);
                 }
             }
@@ -156,16 +172,37 @@ impl Samples {
                     .map(|committed| committed.offset)
                     .fold(0, sum),
             );
-            if let Some(lag) = partitions
-                .iter()
-                .filter_map(CommittedOffset::lag)
-                .reduce(sum)
-            {
+            if let Some(lag) = offsets.lags().reduce(sum) {
                 self.add(&LAG, &of_topic, lag);
             }
         }
-        if let Some(lag) = partitions.iter().filter_map(CommittedOffset::lag).max() {
+        if let Some(lag) = offsets.lags().max() {
             self.add(&MAX_LAG, &of_topic, lag);
+        }
+    }
+
+    fn ages(&mut self, group: &Arc<str>, TopicOffsets { topic, partitions }: &TopicOffsets) {
+        if self.per_partition {
+            for committed in partitions {
+                if let Some(ms) = committed.age.least_ms() {
+                    let labels = [group.into(), topic.into(), committed.partition.into()];
+                    self.add(&LAG_SECONDS, &labels, ms / 1000);
+                }
+            }
+        } else if let Some(ms) = partitions.iter().filter_map(|it| it.age.least_ms()).max() {
+            self.add(&LAG_SECONDS, &[group.into(), topic.into()], ms / 1000);
+        }
+    }
+
+    fn unknown_partitions(&mut self, group: &Arc<str>, offsets: &TopicOffsets) {
+        let all = offsets.partitions.iter();
+        let lags = all.clone().filter(|it| it.lag.is_none()).count();
+        let ages = all.filter(|it| !it.age.is_known()).count();
+        for (unknown, count) in [("lag", lags), ("age", ages)] {
+            if count > 0 {
+                let labels = [group.into(), (&offsets.topic).into(), unknown.into()];
+                self.add(&UNKNOWN_PARTITIONS, &labels, count);
+            }
         }
     }
 }
@@ -176,44 +213,44 @@ mod tests {
     use crate::time::Mono;
 
     fn text(per_partition: bool) -> String {
-        let committed = |partition, offset, readable| CommittedOffset {
+        let committed = |partition, offset, lag: Option<i64>| CommittedOffset {
             partition,
             offset,
-            readable,
+            lag,
+            age: lag.map_or(Age::Unknown, |lag| Age::Exactly(lag * 2000)),
         };
         let group = |group: &str, state, partitions| GroupGauges {
             group: group.into(),
             state,
             members: 2,
+            is_share: false,
             topics: vec![TopicOffsets {
                 topic: "orders".into(),
                 partitions,
             }],
         };
         let behind = vec![
-            committed(0, 10, Some((0, 15))),
-            committed(1, 0, Some((7, 107))),
+            committed(0, 10, Some(5)),
+            committed(1, 0, Some(100)),
             committed(2, 5, None),
         ];
         let mut out = Samples::new(Mono::ZERO, per_partition);
         out.groups([
             group("billing", GroupState::Stable, behind),
-            group(
-                "ahead",
-                GroupState::Empty,
-                vec![committed(0, 20, Some((0, 15)))],
-            ),
+            group("ahead", GroupState::Empty, vec![committed(0, 20, Some(0))]),
         ]);
         out.render(crate::metrics::Format::OpenMetrics)
     }
 
     #[test]
-    fn lag_is_summed_per_topic_and_never_negative() {
+    fn lag_is_summed_per_topic_and_unknown_partitions_are_counted() {
         let text = text(false);
         for line in [
             "kafka_consumergroup_lag{consumergroup=\"billing\",topic=\"orders\"} 105\n",
             "klamm_consumergroup_max_lag{consumergroup=\"billing\",topic=\"orders\"} 100\n",
             "kafka_consumergroup_lag{consumergroup=\"ahead\",topic=\"orders\"} 0\n",
+            "klamm_consumergroup_lag_seconds{consumergroup=\"billing\",topic=\"orders\"} 200\n",
+            "klamm_consumergroup_unknown_partitions{consumergroup=\"billing\",topic=\"orders\",unknown=\"lag\"} 1\n",
             "kafka_consumergroup_members{consumergroup=\"billing\"} 2\n",
             "kafka_coordinator_group_groupmetadatamanager_numgroups 2\n",
             "kafka_coordinator_group_groupmetadatamanager_numgroupsempty 1\n",

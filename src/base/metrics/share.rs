@@ -1,4 +1,4 @@
-//! Metrics of share groups at the leaders of their partitions.
+//! Metrics of share groups.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -7,8 +7,8 @@ use super::def::metrics;
 use super::samples::Samples;
 
 metrics! {
-    /// Share groups that read partitions of this broker. The series of a group end about a minute
-    /// after its last fetch; `klamm group describe` shows its lag at any time.
+    /// The coordinator of a group has its lag, also while no worker runs. The leaders of the partitions have
+    /// its other series, which end about a minute after its last fetch.
     area "Share groups";
 
     /// Share consumers that fetch from this broker.
@@ -56,7 +56,6 @@ impl ShareMetrics {
 pub struct SharePartitionGauges {
     pub group: Arc<str>,
     pub topic: Arc<str>,
-    pub undelivered: i64,
     pub incomplete: i64,
     pub archiving: i64,
 }
@@ -68,7 +67,6 @@ impl Samples {
         for same in partitions.chunk_by(|a, b| a.group == b.group && a.topic == b.topic) {
             let labels = [(&same[0].group).into(), (&same[0].topic).into()];
             let sum = |value: fn(&SharePartitionGauges) -> i64| same.iter().map(value).sum::<i64>();
-            self.add(&LAG, &labels, sum(|it| it.undelivered + it.incomplete));
             self.add(&IN_FLIGHT, &labels, sum(|it| it.incomplete));
             self.add(&ARCHIVING, &labels, sum(|it| it.archiving));
         }

@@ -10,6 +10,7 @@ use tracing::info;
 
 use super::login::Attempt;
 use super::session::Session;
+use crate::doctor::causes::access::failed_login;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metrics::authentication::Outcome;
 use klamm_network::security::sasl::{Exchange, Failure, Identity, Mechanism, Step, Surroundings};
@@ -126,6 +127,7 @@ pub async fn refuse(session: &Session, reason: &str) {
         },
     );
     info!(peer = %session.peer, listener = %session.listener, reason, "authentication failed");
+    session.report(failed_login(reason, &mechanisms(session)));
     let broker = &session.broker;
     let delay = {
         let config = broker.config();

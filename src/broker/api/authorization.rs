@@ -11,11 +11,12 @@ use arc_swap::Guard;
 
 use super::session::{Context, Session};
 use super::table;
+use crate::doctor::causes::access::denied;
 use klamm_base::ErrorCode;
 use klamm_base::metadata;
 use klamm_base::metadata::access::AclOperation::{self, *};
 use klamm_base::metadata::access::AclResourceType::{self, *};
-use klamm_network::security::authorizer::{Authorizer, Verdict};
+use klamm_network::security::authorizer::{Authorizer, Rule, Verdict};
 
 /// The name of the cluster in ACLs (`Resource.CLUSTER_NAME`).
 const CLUSTER_NAME: &str = "kafka-cluster";
@@ -73,6 +74,10 @@ impl Session {
             broker
                 .access
                 .log_denial(now, who, operation, (kind, name), verdict.by);
+            if !(self.is_tool() && matches!(operation, Describe | DescribeConfigs)) {
+                let is_by_rule = matches!(verdict.by, Rule::Acl(_));
+                self.report(denied(self.principal(), operation, kind, name, is_by_rule));
+            }
         }
         verdict.allowed
     }
@@ -158,9 +163,10 @@ impl Session {
 
     /// The operations that the client may do on the cluster; 0 if it may not see them.
     pub fn operations_on_cluster(&self) -> i32 {
-        match self.check_cluster(Describe) {
-            Ok(()) => self.operations_on(Cluster, CLUSTER_NAME),
-            Err(_) => 0,
+        if self.may_on_cluster(Describe) {
+            self.operations_on(Cluster, CLUSTER_NAME)
+        } else {
+            0
         }
     }
 }

@@ -16,6 +16,8 @@ use super::{
     Answered, Handled, Served, access, cluster, config, data, group, peer, run, share, topic,
     transaction,
 };
+use crate::doctor::causes::access::Closing::{ExpiredLogin, OtherProtocol, UnreadableRequest};
+use crate::doctor::causes::subject::{self, Subject};
 use klamm_base::metrics::authentication::Outcome;
 use klamm_protocol::header::{self, RequestHeader};
 use klamm_protocol::outbox::Outbox;
@@ -28,13 +30,17 @@ const NODE_HANDSHAKE: [&str; 3] = ["PeerHello", "PeerProof", "JoinCluster"];
 type Handle = fn(&Arc<Session>, &RequestHeader, Bytes, &mut Outbox) -> Handled;
 
 macro_rules! handlers {
-    ($( $name:ident($request:ident) $min:literal ..= $max:literal => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? ; )*) => {
+    ($( $name:ident($request:ident) $min:literal ..= $max:literal => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? $([subject: $subject:ident])? ; )*) => {
         /// By the row of the table.
         static HANDLERS: &[Handle] = &[$( run::<$request> ),*];
 
         $( impl Served for $request {
             fn handle(self, context: &Context) -> Reply<Self::Response> {
                 $($module)::+::handle(context, self)
+            }
+
+            fn subject(&self) -> Option<Subject> {
+                first!($(subject::$subject(self),)? None)
             }
 
             fn each_slice(response: &Self::Response, visit: &mut dyn FnMut(&Bytes)) {
@@ -81,7 +87,9 @@ pub fn dispatch(
         Access::Clients | Access::Commands | Access::Strangers => true,
     };
     let Some(row) = table::place(requested.key).filter(is_allowed) else {
-        return Err(format!("unknown api key {}", requested.key));
+        let reason = format!("unknown api key {}", requested.key);
+        session.report_closing(UnreadableRequest, &reason);
+        return Err(reason);
     };
     let api = &table::APIS[row];
     let has_joined = session.broker.membership.joined.is_set();
@@ -98,7 +106,9 @@ pub fn dispatch(
     }
     let supported = (api.min..=api.max).contains(&requested.version);
     if !supported && api.key != table::API_VERSIONS {
-        return Err(unsupported(session, api, requested.version, frame));
+        let reason = unsupported(session, api, requested.version, frame);
+        session.report_closing(UnreadableRequest, &reason);
+        return Err(reason);
     }
     // A client newer than this broker learns the supported versions from a response in version 0
     // (KIP-511). The body of its request is ignored.
@@ -176,10 +186,15 @@ fn admit(session: &Arc<Session>, frame: &Bytes) -> Result<Option<Dispatched>, St
             version: 0,
             handled: raw_message(session.clone(), frame.clone()),
         })),
-        Err(Closing::Because(reason)) => Err(reason.into()),
+        Err(Closing::Because(reason)) => {
+            session.report_closing(OtherProtocol, reason);
+            Err(reason.into())
+        }
         Err(Closing::Expired) => {
             count(session, Outcome::Expired);
-            Err("the client did not authenticate itself again in time (connections.max.reauth.ms, or its token has expired)".into())
+            let reason = "the client did not authenticate itself again in time (connections.max.reauth.ms, or its token has expired)";
+            session.report_closing(ExpiredLogin, reason);
+            Err(reason.into())
         }
     }
 }

@@ -7,6 +7,7 @@ use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsRespons
 use klamm_protocol::backup::{BackupStepResponse, ListBackupsResponse, RunBackupResponse};
 use klamm_protocol::balance::BalanceResponse;
 use klamm_protocol::bucket::{DescribeBucketResponse, TakeBucketResponse};
+use klamm_protocol::doctor::{DescribeProblemsResponse, FindUnreadResponse};
 use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
 use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
 use klamm_protocol::links::{AlterLinksResponse, DescribeLinksResponse};
@@ -133,6 +134,8 @@ first_errors! {
     DescribeRestoreResponse: own;
     DescribeEventsResponse: own;
     CopyEventsResponse:;
+    DescribeProblemsResponse: own;
+    FindUnreadResponse:;
     PeerHelloResponse: own;
     PeerProofResponse: own;
     JoinClusterResponse: own;

@@ -19,6 +19,7 @@ mod feature;
 mod forward;
 pub mod group;
 pub mod http_login;
+mod incidents;
 mod isolated;
 mod login;
 mod partition_view;
@@ -40,9 +41,12 @@ use kafka_protocol::protocol::HeaderVersion;
 use tracing::error;
 
 use self::error_code::FirstError;
+use self::incidents::Watched;
 use self::reply::{Pending, Reply};
 use self::session::{Context, Session};
 use self::throttle::{Charge, ThrottleTime};
+use crate::doctor::causes::access::Closing;
+use crate::doctor::causes::subject::Subject;
 use klamm_base::disk;
 use klamm_protocol::ApiRequest;
 use klamm_protocol::header::RequestHeader;
@@ -79,6 +83,9 @@ pub trait Served:
     /// Runs the handler.
     fn handle(self, context: &Context) -> Reply<Self::Response>;
 
+    /// The group or transaction whose errors `klamm doctor` explains.
+    fn subject(&self) -> Option<Subject>;
+
     /// Calls `visit` with each log slice in a response, in encoding order.
     fn each_slice(response: &Self::Response, visit: &mut dyn FnMut(&Bytes));
 }
@@ -96,21 +103,26 @@ fn run<R: Served>(
     let request = match klamm_protocol::decode_request::<R>(version, body) {
         Ok(request) => request,
         Err(e) => {
+            session.report_closing(Closing::UnreadableRequest, "it sent a malformed request");
             return Handled::Close(format!(
                 "malformed request (api key {}, version {version}): {e}",
                 R::KEY
             ));
         }
     };
+    let watched = Watched::new(session, request.subject());
     let reply = request.handle(&Context { session, header });
     charge.handled();
     let correlation_id = header.correlation_id;
     match reply {
         Reply::Now(response) => answer::<R>(&charge, correlation_id, version, response, outbox)
+            .inspect(|answered| watched.answered(answered.error_code))
             .map_or_else(Handled::Close, Handled::Done),
-        Reply::Later(_) if !charge.exceeds_quota() => wait::<R>(charge, header, reply, false),
+        Reply::Later(_) if !charge.exceeds_quota() => {
+            wait::<R>(charge, watched, header, reply, false)
+        }
         Reply::Later(_) | Reply::Alone(_) | Reply::Postponed(_) => {
-            wait::<R>(charge, header, reply, true)
+            wait::<R>(charge, watched, header, reply, true)
         }
         Reply::Silent => Handled::Done(unanswered(&charge)),
         Reply::Close(reason) => Handled::Close(reason.into()),
@@ -119,6 +131,7 @@ fn run<R: Served>(
 
 fn wait<R: Served>(
     charge: Charge,
+    watched: Watched,
     header: &RequestHeader,
     mut reply: Reply<R::Response>,
     alone: bool,
@@ -136,6 +149,7 @@ fn wait<R: Served>(
             }
         };
         let answered = answer::<R>(&charge, correlation_id, version, response, &mut outbox)?;
+        watched.answered(answered.error_code);
         Ok((outbox, answered))
     });
     Handled::Waiting { future, alone }

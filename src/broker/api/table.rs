@@ -18,6 +18,7 @@ pub(super) mod requests {
     pub use klamm_protocol::backup::{BackupStepRequest, ListBackupsRequest, RunBackupRequest};
     pub use klamm_protocol::balance::BalanceRequest;
     pub use klamm_protocol::bucket::{DescribeBucketRequest, TakeBucketRequest};
+    pub use klamm_protocol::doctor::{DescribeProblemsRequest, FindUnreadRequest};
     pub use klamm_protocol::events::{CopyEventsRequest, DescribeEventsRequest};
     pub use klamm_protocol::front::{ActAsRequest, AppendAtRequest, ForwardHttpRequest};
     pub use klamm_protocol::links::{AlterLinksRequest, DescribeLinksRequest};
@@ -82,11 +83,11 @@ macro_rules! each_api {
         Fetch(FetchRequest) 4..=18 => data::fetch [slices: data::fetch::each_slice];
         ListOffsets(ListOffsetsRequest) 1..=11 => data::list_offsets;
         Metadata(MetadataRequest) 0..=13 => cluster::metadata;
-        OffsetCommit(OffsetCommitRequest) 2..=10 => group::offset_commit;
+        OffsetCommit(OffsetCommitRequest) 2..=10 => group::offset_commit [subject: commit];
         OffsetFetch(OffsetFetchRequest) 1..=10 => group::offset_fetch;
         FindCoordinator(FindCoordinatorRequest) 0..=6 => group::find_coordinator;
-        JoinGroup(JoinGroupRequest) 0..=9 => group::join_group;
-        Heartbeat(HeartbeatRequest) 0..=4 => group::heartbeat;
+        JoinGroup(JoinGroupRequest) 0..=9 => group::join_group [subject: join];
+        Heartbeat(HeartbeatRequest) 0..=4 => group::heartbeat [subject: heartbeat];
         LeaveGroup(LeaveGroupRequest) 0..=5 => group::leave_group;
         SyncGroup(SyncGroupRequest) 0..=5 => group::sync_group;
         DescribeGroups(DescribeGroupsRequest) 0..=6 => group::describe_groups;
@@ -96,13 +97,13 @@ macro_rules! each_api {
         CreateTopics(CreateTopicsRequest) 2..=7 => topic::create_topics;
         DeleteTopics(DeleteTopicsRequest) 1..=6 => topic::delete_topics;
         DeleteRecords(DeleteRecordsRequest) 0..=2 => data::delete_records;
-        InitProducerId(InitProducerIdRequest) 0..=5 => transaction::init_producer_id;
+        InitProducerId(InitProducerIdRequest) 0..=5 => transaction::init_producer_id [subject: init_producer_id];
         OffsetForLeaderEpoch(OffsetForLeaderEpochRequest) 2..=4 => data::offset_for_leader_epoch;
-        AddPartitionsToTxn(AddPartitionsToTxnRequest) 0..=5 => transaction::add_partitions_to_txn;
-        AddOffsetsToTxn(AddOffsetsToTxnRequest) 0..=4 => transaction::add_offsets_to_txn;
-        EndTxn(EndTxnRequest) 0..=5 => transaction::end_txn;
+        AddPartitionsToTxn(AddPartitionsToTxnRequest) 0..=5 => transaction::add_partitions_to_txn [subject: add_partitions];
+        AddOffsetsToTxn(AddOffsetsToTxnRequest) 0..=4 => transaction::add_offsets_to_txn [subject: add_offsets];
+        EndTxn(EndTxnRequest) 0..=5 => transaction::end_txn [subject: end_transaction];
         WriteTxnMarkers(WriteTxnMarkersRequest) 1..=2 => transaction::write_txn_markers [needs Alter | ClusterAction];
-        TxnOffsetCommit(TxnOffsetCommitRequest) 0..=6 => transaction::txn_offset_commit;
+        TxnOffsetCommit(TxnOffsetCommitRequest) 0..=6 => transaction::txn_offset_commit [subject: transactional_commit];
         DescribeAcls(DescribeAclsRequest) 1..=3 => access::describe_acls [needs Describe];
         CreateAcls(CreateAclsRequest) 1..=3 => access::create_acls [needs Alter];
         DeleteAcls(DeleteAclsRequest) 1..=3 => access::delete_acls [needs Alter];
@@ -133,13 +134,13 @@ macro_rules! each_api {
         UnregisterBroker(UnregisterBrokerRequest) 0..=0 => cluster::unregister_broker [needs Alter];
         DescribeTransactions(DescribeTransactionsRequest) 0..=0 => transaction::describe_transactions;
         ListTransactions(ListTransactionsRequest) 0..=2 => transaction::list_transactions;
-        ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest) 0..=1 => group::consumer_group_heartbeat;
+        ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest) 0..=1 => group::consumer_group_heartbeat [subject: consumer_heartbeat];
         ConsumerGroupDescribe(ConsumerGroupDescribeRequest) 0..=1 => group::consumer_group_describe;
         GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest) 0..=0 => cluster::get_telemetry_subscriptions;
         PushTelemetry(PushTelemetryRequest) 0..=0 => cluster::push_telemetry;
         ListConfigResources(ListConfigResourcesRequest) 0..=1 => config::list_config_resources [needs DescribeConfigs];
         DescribeTopicPartitions(DescribeTopicPartitionsRequest) 0..=0 => topic::describe_topic_partitions;
-        ShareGroupHeartbeat(ShareGroupHeartbeatRequest) 1..=1 => share::heartbeat;
+        ShareGroupHeartbeat(ShareGroupHeartbeatRequest) 1..=1 => share::heartbeat [subject: share_heartbeat];
         ShareGroupDescribe(ShareGroupDescribeRequest) 1..=1 => share::describe;
         ShareFetch(ShareFetchRequest) 1..=2 => share::fetch [slices: share::fetch::each_slice];
         ShareAcknowledge(ShareAcknowledgeRequest) 1..=2 => share::acknowledge;
@@ -150,7 +151,7 @@ macro_rules! each_api {
         WriteShareGroupState(WriteShareGroupStateRequest) 0..=1 => share::state [needs ClusterAction];
         DeleteShareGroupState(DeleteShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
         ReadShareGroupStateSummary(ReadShareGroupStateSummaryRequest) 0..=1 => share::state [needs ClusterAction];
-        StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest) 0..=1 => group::streams_group_heartbeat;
+        StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest) 0..=1 => group::streams_group_heartbeat [subject: streams_heartbeat];
         StreamsGroupDescribe(StreamsGroupDescribeRequest) 0..=1 => group::streams_group_describe;
         DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest) 0..=1 => share::describe_offsets;
         AlterShareGroupOffsets(AlterShareGroupOffsetsRequest) 0..=0 => share::alter_offsets;
@@ -181,6 +182,8 @@ macro_rules! each_api {
         RunBackup(RunBackupRequest) 0..=0 => cluster::bucket::run [access: Commands] [needs Alter];
         RestoreTopic(RestoreTopicRequest) 0..=0 => cluster::restores::begin [access: Commands] [needs Alter];
         DescribeRestore(DescribeRestoreRequest) 0..=0 => cluster::restores::describe [access: Commands] [needs Alter];
+        DescribeProblems(DescribeProblemsRequest) 0..=0 => cluster::describe_problems [access: Commands];
+        FindUnread(FindUnreadRequest) 0..=0 => peer::find_unread [access: Nodes];
     } };
 }
 pub(super) use each_api;
@@ -193,7 +196,7 @@ macro_rules! first {
 pub(super) use first;
 
 macro_rules! apis {
-    ($( $name:ident($request:ident) $min:literal ..= $max:literal => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? ; )*) => {
+    ($( $name:ident($request:ident) $min:literal ..= $max:literal => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? $([subject: $subject:ident])? ; )*) => {
         /// All rows, in key order.
         pub static APIS: &[Api] = &[$( Api {
             key: <$request as ApiRequest>::KEY,

@@ -1,6 +1,5 @@
 //! The deliveries of a partition under a lock, with the requests and the task that wait for them.
 
-use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +12,15 @@ use super::deliveries::{Deliveries, GivenUp};
 use super::demand::Demand;
 use klamm_base::ErrorCode;
 use klamm_base::config::ShareGroupConfig;
-use klamm_base::ids::{LeaderEpoch, Offset, ProducerId};
-use klamm_base::lag::lag;
+use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_base::metrics::share::SharePartitionGauges;
 use klamm_base::tasks::DiskMutex;
 use klamm_base::time::Mono;
 use klamm_coordinator::share_state::record::ShareKey;
-use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::batches;
 use klamm_protocol::share::AcquiredRecords;
 use klamm_protocol::share_state::StateBatch;
+use klamm_replica::aborted::Aborted;
 use klamm_replica::partition::{Partition, PartitionRead};
 use klamm_replica::waiters::{OffsetWaiters, Signal, Signals, Ticket};
 
@@ -245,10 +243,7 @@ impl SharePartition {
         now: Mono,
     ) -> Option<Delivery> {
         let (mut acquired, mut bytes) = (Vec::new(), None::<Range<usize>>);
-        let aborted = read.aborted.iter();
-        let aborted = aborted
-            .map(|it| ((it.producer_id, it.first_offset), it.last_offset))
-            .collect();
+        let aborted = Aborted::new(&read.aborted);
         self.change(|deliveries| {
             let (mut walk, mut next) = (batches(&read.records), from);
             while demand.records > 0
@@ -258,7 +253,7 @@ impl SharePartition {
                 let offsets = batch.header.base_offset.max(from)..batch.header.next_offset();
                 deliveries.skip(next..offsets.start);
                 next = offsets.end;
-                if !is_deliverable(&batch.header, &aborted) {
+                if !aborted.is_deliverable(&batch.header) {
                     deliveries.skip(offsets);
                 } else if deliveries.acquire(offsets, demand, now, &mut acquired) {
                     let end = walk.position();
@@ -275,13 +270,11 @@ impl SharePartition {
 
     pub(super) fn gauges(&self) -> Option<SharePartitionGauges> {
         self.log.led_since().ok()?;
-        let Range { start, end } = self.log.readable()?;
         let inner = self.inner.lock();
         let deliveries = inner.deliveries.as_ref()?;
         Some(SharePartitionGauges {
             group: self.key.group.as_str().into(),
             topic: self.log.name().topic.clone(),
-            undelivered: lag(deliveries.end(), start, end),
             incomplete: deliveries.incomplete(),
             archiving: deliveries
                 .archiving()
@@ -296,13 +289,4 @@ fn wake_fetches(mut inner: MutexGuard<'_, Inner>) {
     inner.fetches.all(&mut signals);
     drop(inner);
     signals.iter().for_each(|signal| signal.raise());
-}
-
-/// `aborted` has the last offset of each aborted transaction, by its producer and first offset.
-fn is_deliverable(batch: &BatchHeader, aborted: &BTreeMap<(ProducerId, Offset), Offset>) -> bool {
-    let mut before = aborted.range(..=(batch.producer_id, batch.base_offset));
-    let is_aborted = before.next_back().is_some_and(|((producer, _), last)| {
-        *producer == batch.producer_id && batch.base_offset < *last
-    });
-    batch.record_count > 0 && !batch.is_control() && !is_aborted
 }

@@ -56,7 +56,10 @@ impl Broker {
         use ErrorCode::*;
         let asking = async {
             loop {
-                match self.ask_once::<API>(key, asked.clone()).await {
+                match self
+                    .ask_share_coordinator_once::<API>(key, asked.clone())
+                    .await
+                {
                     Err(
                         NotCoordinator
                         | CoordinatorNotAvailable
@@ -73,16 +76,19 @@ impl Broker {
             .unwrap_or(Err(CoordinatorNotAvailable))
     }
 
-    async fn ask_once<const API: i16>(
+    /// The partition of `__share_group_state` that has this state.
+    pub(crate) fn share_state_log(&self, key: &ShareKey) -> TopicPartition {
+        let partition = self.shares.coordinator.partition_for(&key.text());
+        TopicPartition::new(SHARE_GROUP_STATE, partition)
+    }
+
+    pub(crate) async fn ask_share_coordinator_once<const API: i16>(
         &self,
         key: &ShareKey,
         mut asked: PartitionState,
     ) -> Result<PartitionState, ErrorCode> {
         let unavailable = ErrorCode::CoordinatorNotAvailable;
-        let log = TopicPartition::new(
-            SHARE_GROUP_STATE,
-            self.shares.coordinator.partition_for(&key.text()),
-        );
+        let log = self.share_state_log(key);
         let leader = self.leader_of(&log).ok_or(unavailable)?;
         if leader == self.id {
             return self

@@ -6,6 +6,9 @@ use std::time::Duration;
 use tracing::error;
 
 use super::input::Stalled;
+use crate::api::session::Session;
+use crate::doctor::causes::access::Closing;
+use klamm_protocol::frame::InvalidFrame;
 
 /// Why a connection ended.
 #[derive(Debug)]
@@ -43,4 +46,13 @@ pub(super) fn unreadable() -> io::Error {
     let reason = "the disk cannot read records that were being sent";
     error!("{reason}; closing the connection, the client's next fetch returns the error");
     io::Error::other(reason)
+}
+
+pub(super) fn invalid_frame(session: &Session, frame: InvalidFrame) -> Closed {
+    let reason = frame.to_string();
+    match frame.other_protocol() {
+        Some(cause) => session.report_closing(Closing::OtherProtocol, cause),
+        None => session.report_closing(Closing::LargeRequest, &reason),
+    }
+    Closed::Refused(reason)
 }

@@ -27,7 +27,7 @@ use smallvec::SmallVec;
 use tokio::time::Sleep;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
-use super::closed::{Closed, unreadable};
+use super::closed::{Closed, invalid_frame, unreadable};
 use super::connections::Connections;
 use super::handover::{HttpConnection, begins_http};
 use super::input::Input;
@@ -461,7 +461,7 @@ impl Connection {
             let taken = self
                 .input
                 .take(self.session.frame_limit(self.frame_limit))
-                .map_err(|invalid| Closed::Refused(invalid.to_string()))?;
+                .map_err(|invalid| invalid_frame(&self.session, invalid))?;
             let Some((frame, memory)) = taken else { break };
             if let Some(watch) = &mut self.watch {
                 watch.admit(&frame)?;

@@ -27,6 +27,7 @@ use super::stream::Stream;
 use super::tls;
 use crate::Broker;
 use crate::api::session::{ProvenNode, Session};
+use crate::doctor::causes::access::Closing;
 use klamm_base::bind::{BindError, bind, listen};
 use klamm_base::config::def::network::NetworkConfig;
 use klamm_base::config::listeners::Listener as ListenerAddress;
@@ -217,6 +218,14 @@ impl Listener {
                 Passage::Admitted(admission) => Entry::Admitted(admission),
                 rejected => {
                     metrics.closed(Ended::TooMany);
+                    if let Ok(local) = stream.local_addr() {
+                        report_too_many(&Session::new(
+                            shared.broker.clone(),
+                            self.name.clone(),
+                            peer,
+                            local,
+                        ));
+                    }
                     spawn_isolated(async move {
                         rejected.into_admission(peer).await;
                         drop(stream);
@@ -316,7 +325,10 @@ impl Listener {
                     Ended::Idle
                 }
                 Closed::Replaced => Ended::Idle,
-                Closed::TooMany => Ended::TooMany,
+                Closed::TooMany => {
+                    report_too_many(&ended);
+                    Ended::TooMany
+                }
                 Closed::ByPeer | Closed::Stream => Ended::Peer,
                 Closed::Stopping => Ended::Stop,
             };
@@ -336,6 +348,12 @@ impl Listener {
             drop(listed);
         });
     }
+}
+
+fn report_too_many(session: &Session) {
+    let cause =
+        "it exceeds max.connections, max.connections.per.ip or its connection_creation_rate";
+    session.report_closing(Closing::TooManyConnections, cause);
 }
 
 /// Prepares a connection for its requests. Returns the bytes that were read from it already, and its
@@ -370,7 +388,14 @@ async fn open(
         return Ok(Stream::Plain(socket));
     };
     session.set_tls_config(tls.config());
-    let stream = tls::accept(tls, socket).await?;
+    let report = |closed: &Closed| match closed {
+        Closed::Refused(reason) if reason == tls::NO_TLS => {
+            session.report_closing(Closing::OtherProtocol, reason)
+        }
+        Closed::Refused(reason) => session.report_closing(Closing::TlsHandshake, reason),
+        _ => {}
+    };
+    let stream = tls::accept(tls, socket).await.inspect_err(report)?;
     let connection = stream.get_ref().1;
     if let Some(binding) = binding(connection) {
         session.set_tls_binding(binding);
@@ -379,7 +404,10 @@ async fn open(
     let security = config.listener(&session.listener);
     // With SASL, the client has another name.
     if security.is_some_and(|one| !one.protocol.has_sasl())
-        && let Some(principal) = tls.principal(connection).map_err(Closed::Refused)?
+        && let Some(principal) = tls
+            .principal(connection)
+            .map_err(Closed::Refused)
+            .inspect_err(report)?
     {
         session.authenticated_as(principal);
     }

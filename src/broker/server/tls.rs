@@ -20,7 +20,7 @@ use klamm_network::security::tls::{Refreshed, ServerTls, reason};
 
 /// The first byte that a client sends with TLS.
 const TLS_HANDSHAKE: u8 = 0x16;
-const NO_TLS: &str =
+pub(super) const NO_TLS: &str =
     "the client does not use TLS, but this listener does (security.protocol=SSL or SASL_SSL)";
 const USE_HTTPS: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n\

@@ -11,11 +11,11 @@ use super::wire::{Row, knows_subjects};
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::{Format, note};
-use crate::tips::quoted;
 use klamm_base::ErrorCode;
 use klamm_base::metadata::access::{
     Acl, AclOperation, AclPermission, AclResourceType, PatternType,
 };
+use klamm_base::words::quoted;
 use klamm_client::Client;
 use klamm_network::connection::ClientError;
 

@@ -4,6 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::{Entity, scope};
+use crate::choice::confirm_changes;
 use crate::connect::existing_topic;
 use crate::error::{CliError, Result};
 use crate::output::Format;
@@ -39,6 +40,9 @@ pub struct Alter {
     /// Validate only; change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask if the change deletes records
+    #[arg(long, short)]
+    yes: bool,
 }
 
 #[derive(Serialize)]
@@ -54,6 +58,14 @@ impl Alter {
         if let ConfigResource::Topic(name) = &resource {
             existing_topic(client, name).await?;
         }
+        confirm_changes(
+            client,
+            &resource,
+            &changes,
+            &self.add_config,
+            self.yes || self.dry_run,
+        )
+        .await?;
         if let Err(error) = client
             .alter_configs(&resource, &changes, self.dry_run)
             .await
@@ -104,13 +116,13 @@ impl Alter {
                 .iter()
                 .map(|name| ConfigChange::Delete { name: name.clone() }),
         );
-        for Setting { key, value } in &self.append {
+        for Setting { key, value, .. } in &self.append {
             changes.push(ConfigChange::Append {
                 name: key.clone(),
                 value: value.clone(),
             });
         }
-        for Setting { key, value } in &self.subtract {
+        for Setting { key, value, .. } in &self.subtract {
             changes.push(ConfigChange::Subtract {
                 name: key.clone(),
                 value: value.clone(),
@@ -152,6 +164,7 @@ mod tests {
             append: Vec::new(),
             subtract: Vec::new(),
             dry_run: false,
+            yes: false,
         }
     }
 

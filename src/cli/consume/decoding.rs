@@ -10,7 +10,6 @@ use crate::output::note;
 use crate::schema::lookup::PartName;
 use klamm_client::records::decoder::Decoder;
 use klamm_client::records::writer::RecordWriter;
-use klamm_client::registry::Part;
 
 #[derive(Args)]
 #[command(next_help_heading = "Schemas")]
@@ -26,10 +25,6 @@ pub struct Decoding {
 }
 
 impl Decoding {
-    pub fn has_keys(&self) -> bool {
-        self.decode.iter().any(|it| it.part() == Part::Key)
-    }
-
     pub fn set_up(&self, writer: &mut RecordWriter, connect: &Connect) -> Result {
         if !self.decode.is_empty() {
             let registry = connect.registry(&self.registry)?;

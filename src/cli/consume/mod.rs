@@ -49,7 +49,7 @@ In a share group, a record is acknowledged after it was printed. --exit-at-end e
 when it has had none to deliver for 3 seconds.
 
 With --decode, a key or value that names no schema is shown as it is. So is one that cannot be decoded, but with a warning and the
-exit code 3. If keys are decoded, --key reads all partitions.
+exit code 3.
 
 Format: %t topic, %p partition, %o offset, %T timestamp (ms), %d date, %k key, %v value, %h headers, %K and %V lengths of key and value,
 %% percent sign; \\n, \\t, \\r, \\0, \\\\, \\xHH.
@@ -76,7 +76,7 @@ pub struct ConsumeArgs {
     /// Read only these partitions, for example 0,2 or 0-3
     #[arg(long, short, value_name = "LIST", value_parser = partition_list, conflicts_with = "group")]
     partition: Option<Partitions>,
-    /// Show only records with this key, and read only its partition
+    /// Show only records with this key; --partition makes the search shorter
     #[arg(long, short, conflicts_with = "group")]
     key: Option<String>,
     /// Show only records whose key or value matches this regular expression
@@ -265,7 +265,6 @@ impl ConsumeArgs {
         let choice = Choice {
             partitions: self.partition.clone().map(|partitions| partitions.0),
             key: self.key.clone().map(Bytes::from),
-            decodes_keys: self.decoding.has_keys(),
             grep: self.grep.clone(),
         };
         let partitions = self.partitions(&choice, &counts)?;
@@ -368,16 +367,6 @@ impl ConsumeArgs {
                     "topic {topic} has no partition {missing}; its partitions are 0 to {last}"
                 ))
             })?;
-            if let (Some(key), None, [partition]) = (&self.key, &self.partition, &*partitions)
-                && !choice.decodes_keys
-            {
-                note(format!(
-                    "Key {key:?} belongs to partition {} of {topic} by Kafka's default partitioner. \
-                     If producers use another partitioner, --partition 0-{} searches all partitions.",
-                    partition.partition,
-                    count - 1
-                ));
-            }
             all.extend(partitions);
         }
         Ok(all)

@@ -9,14 +9,17 @@ use super::{chosen_groups, explain, latencies};
 use crate::error::Result;
 use crate::outcome::show;
 use crate::output::{Format, Table, note, or_dash};
+use klamm_base::findings::Kind;
+use klamm_base::lag::Age;
 use klamm_base::metrics::clients::Report;
 use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_client::coordinator::Coordinated;
+use klamm_client::doctor::Listed;
 use klamm_client::group::describe::GroupMember;
-use klamm_client::group::lag::{Progress, total};
+use klamm_client::group::lag::{Progress, total, unknown};
 use klamm_client::name::NameOrPattern;
-use klamm_client::words::list;
+use klamm_client::words::{duration, list, plural};
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -49,13 +52,55 @@ struct Described {
     coordinator: String,
     /// Null if the lag of no partition is known.
     total_lag: Option<i64>,
+    /// Partitions with an offset whose lag is unknown.
+    unknown_partitions: usize,
+    #[serde(flatten)]
+    age: LagSeconds,
+    /// Those that the coordinator knows of. Null if it does not tell.
+    problems: Option<Vec<Listed>>,
     member_count: usize,
     /// Omitted with --state.
     #[serde(skip_serializing_if = "Option::is_none")]
     members: Option<Vec<Member>>,
     /// Omitted with --state and --members.
     #[serde(skip_serializing_if = "Option::is_none")]
-    offsets: Option<Vec<Progress>>,
+    offsets: Option<Vec<Row>>,
+}
+
+#[derive(Serialize)]
+struct Row {
+    #[serde(flatten)]
+    progress: Progress,
+    #[serde(flatten)]
+    age: LagSeconds,
+}
+
+#[derive(Serialize)]
+struct LagSeconds {
+    /// The age of the oldest unread record; 0 without one, and null if it is unknown.
+    lag_seconds: Option<i64>,
+    is_lag_seconds_exact: bool,
+    #[serde(skip)]
+    age: Age,
+}
+
+impl LagSeconds {
+    fn new(age: Option<Age>) -> Self {
+        let age = age.unwrap_or(Age::Unknown);
+        Self {
+            lag_seconds: age.least_ms().map(|ms| ms / 1000),
+            is_lag_seconds_exact: age.is_known(),
+            age,
+        }
+    }
+
+    /// Without blanks, for a table.
+    fn cell(&self) -> String {
+        match self.age {
+            Age::AtLeast(ms) => format!("{}+", ms / 1000),
+            _ => or_dash(self.lag_seconds),
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -135,18 +180,30 @@ impl Describe {
             assignor,
             coordinator,
             total_lag,
+            unknown_partitions,
+            age,
+            problems,
             member_count,
             members,
             offsets,
         } = described;
         let [group, state, assignor] = [group, state, assignor].map(|it| escaped(it));
-        let summary = format!(
+        let mut summary = format!(
             "{group}\n  state        {state}\n  type         {group_type}\n  assignor     {}\n  coordinator  {coordinator}\n  \
              members      {}\n  lag          {}\n",
             if assignor.is_empty() { "-" } else { &assignor },
             member_count,
             or_dash(*total_lag),
         );
+        if *unknown_partitions > 0 {
+            let partitions = plural(*unknown_partitions as i64, "partition");
+            summary += &format!("  unknown      the lag in {partitions}\n");
+        }
+        match age.age {
+            Age::Exactly(ms) => summary += &format!("  oldest       {}\n", duration(ms)),
+            Age::AtLeast(ms) => summary += &format!("  oldest       at least {}\n", duration(ms)),
+            Age::NoRecord | Age::Unknown => {}
+        }
         let table = match (offsets, members) {
             (Some(offsets), _) => offsets_table(offsets),
             (None, Some(members)) => {
@@ -157,11 +214,15 @@ impl Describe {
             }
             (None, None) => String::new(),
         };
-        if table.is_empty() {
-            summary
-        } else {
-            format!("{summary}\n{table}")
-        }
+        // The summary shows the lag already.
+        let problems = problems
+            .iter()
+            .flatten()
+            .filter(|it| it.kind != Kind::Lagging);
+        let problems =
+            problems.map(|it| format!("{}\n  {}\n", escaped(&it.message), escaped(&it.advice)));
+        let parts = [summary, table, problems.collect()];
+        Vec::from_iter(parts.into_iter().filter(|it| !it.is_empty())).join("\n")
     }
 }
 
@@ -171,6 +232,16 @@ async fn describe(client: &Client, group: &str, reports: &[Report]) -> Result<De
         Err(error) => return Err(explain(client, group, error).await),
     };
     let offsets = client.group_progress(&description).await?;
+    let diagnosis = client.diagnose_group(group).await;
+    let row = |progress: Progress| Row {
+        age: LagSeconds::new(
+            progress
+                .lag
+                .and(diagnosis.as_ref())
+                .map(|it| it.age(&progress)),
+        ),
+        progress,
+    };
     Ok(Described {
         group: description.group,
         state: description.state,
@@ -182,6 +253,12 @@ async fn describe(client: &Client, group: &str, reports: &[Report]) -> Result<De
             .address()
             .to_string(),
         total_lag: total(&offsets),
+        unknown_partitions: unknown(&offsets),
+        age: LagSeconds::new(
+            total(&offsets)
+                .and(diagnosis.as_ref())
+                .map(|it| it.oldest(&offsets)),
+        ),
         member_count: description.members.len(),
         members: Some(
             description
@@ -190,18 +267,19 @@ async fn describe(client: &Client, group: &str, reports: &[Report]) -> Result<De
                 .map(|it| Member::new(it, reports))
                 .collect(),
         ),
-        offsets: Some(offsets),
+        offsets: Some(offsets.into_iter().map(row).collect()),
+        problems: diagnosis.map(|it| it.findings),
     })
 }
 
-fn offsets_table(rows: &[Progress]) -> String {
+fn offsets_table(rows: &[Row]) -> String {
     if rows.is_empty() {
         return "The group has committed no offsets and has no partitions.\n".into();
     }
     // Shown only if it explains the lag: records were deleted before the group read them.
     let shows_start = rows
         .iter()
-        .any(|row| row.current_offset < row.log_start_offset);
+        .any(|row| row.progress.current_offset < row.progress.log_start_offset);
     let start = |cell| shows_start.then_some(cell);
     let headings = [
         Some("TOPIC"),
@@ -213,10 +291,12 @@ fn offsets_table(rows: &[Progress]) -> String {
         Some("CONSUMER-ID"),
         Some("HOST"),
         Some("CLIENT-ID"),
+        // Scripts find the other columns by their positions.
+        Some(">LAG-SECONDS"),
     ];
     let headings: Vec<&str> = headings.into_iter().flatten().collect();
     let mut table = Table::new(&headings);
-    for row in rows {
+    for Row { progress: row, age } in rows {
         let before = [
             row.topic.clone(),
             row.partition.to_string(),
@@ -228,6 +308,7 @@ fn offsets_table(rows: &[Progress]) -> String {
             or_dash(row.consumer_id.as_ref()),
             or_dash(row.host.as_ref()),
             or_dash(row.client_id.as_ref()),
+            age.cell(),
         ];
         let start = shows_start.then(|| or_dash(row.log_start_offset));
         table.row(before.into_iter().chain(start).chain(after));

@@ -8,6 +8,7 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::Duration;
 
@@ -26,6 +27,7 @@ use super::runtime;
 use crate::when;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::time::Clock;
 use klamm_base::units;
 use klamm_client::input::feeder::Feeder;
 use klamm_client::input::template::{InputForm, Template, header};
@@ -198,6 +200,8 @@ impl ProduceArgs {
         let progress = self.progress()?;
         let stop = producer.stopper();
         let feeder = Feeder::new(producer, self.template(), encoder, lookup, self.rate);
+        let began = Clock::system().wall_ms();
+        let oldest = feeder.oldest.clone();
         let (files, bar) = (self.files.clone(), progress.clone());
         let feeding = thread::spawn(move || source::feed(feeder, &files, &bar));
 
@@ -225,6 +229,13 @@ impl ProduceArgs {
         } else {
             feeding.join().expect("the reader does not panic")
         };
+        let oldest = oldest.load(Relaxed);
+        if oldest < began
+            && tally.records > 0
+            && let Some(warning) = client.expiry_warning(&self.topic, oldest).await
+        {
+            note(format!("warning: {warning}"));
+        }
         self.finish(tally, fed, interrupted)
     }
 

@@ -3,6 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 
+use crate::choice::confirm_changes;
 use crate::connect::existing_topic;
 use crate::error::{CliError, Result};
 use crate::output::Format;
@@ -32,6 +33,9 @@ pub struct Alter {
     /// Validate only; change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask if the change deletes records
+    #[arg(long, short)]
+    yes: bool,
 }
 
 #[derive(Serialize)]
@@ -61,6 +65,14 @@ impl Alter {
         }
         if !changes.is_empty() {
             let resource = ConfigResource::Topic(self.topic.clone());
+            confirm_changes(
+                client,
+                &resource,
+                &changes,
+                &self.config,
+                self.yes || self.dry_run,
+            )
+            .await?;
             let keys = self
                 .config
                 .iter()

@@ -3,6 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 
+use crate::choice::warn_of_units;
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
@@ -60,6 +61,7 @@ struct Created {
 
 impl Create {
     pub async fn run(self, client: &Client, format: Format) -> Result {
+        warn_of_units(&self.config);
         let topics: Vec<NewTopic> = self.topics.iter().map(|name| self.topic(name)).collect();
         let results = client.create_topics(&topics, self.dry_run).await?;
         let outcomes = self.topics.iter().zip(results);

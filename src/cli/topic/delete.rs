@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::choice::{chosen_topics, confirm_deletion};
+use crate::choice::{chosen_topics, confirm_deletion, confirm_loss};
 use crate::connect::missing_topic;
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
@@ -27,7 +27,7 @@ pub struct Delete {
     /// Topics to delete, with all their records; names, or patterns such as 'test-*'
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<NameOrPattern>,
-    /// Delete the topics that match a pattern without asking
+    /// Do not ask. A script needs this only for patterns
     #[arg(long, short)]
     yes: bool,
     /// Skip topics that do not exist
@@ -44,7 +44,7 @@ struct Deleted {
 }
 
 impl Delete {
-    /// The topics to delete. The user confirms those that a pattern matches.
+    /// The topics to delete.
     async fn chosen(&self, client: &Client) -> Result<Vec<String>> {
         if !self.topics.iter().any(NameOrPattern::is_pattern) {
             return Ok(self.topics.iter().map(ToString::to_string).collect());
@@ -57,7 +57,6 @@ impl Delete {
         let is_named = |name: &str| self.topics.iter().any(|it| it.text() == name);
         counts.retain(|name, _| is_named(name) || !is_own(name, &registry_topic));
         let topics: Vec<String> = counts.into_keys().collect();
-        confirm_deletion("topic", &topics, self.yes).await?;
         Ok(topics)
     }
 
@@ -67,6 +66,13 @@ impl Delete {
             return conclude(format, "topics", Vec::new(), |_, _: &Deleted| String::new());
         }
         let names: Vec<&str> = topics.iter().map(String::as_str).collect();
+        let has_pattern = self.topics.iter().any(NameOrPattern::is_pattern);
+        confirm_loss(
+            &client.loss_of_topics(&names).await,
+            self.yes || has_pattern,
+        )
+        .await?;
+        confirm_deletion("topic", &topics, self.yes || !has_pattern).await?;
         let own = super::own_topics(self.force);
         let results = client.delete_topics(&names, own).await?;
         let outcomes = topics.iter().zip(results).map(|(name, result)| {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
+use crate::choice::confirm_loss;
 use crate::connect::meant_partitions;
 use crate::error::{CliError, Result};
 use crate::files::{self, read_text};
@@ -40,6 +41,9 @@ pub struct DeleteRecords {
     /// Also delete records of the topic that holds the schemas
     #[arg(long)]
     force: bool,
+    /// Do not ask
+    #[arg(long, short)]
+    yes: bool,
 }
 
 #[derive(Args)]
@@ -89,6 +93,7 @@ struct Deleted {
 impl DeleteRecords {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let wanted = self.wanted(client).await?;
+        confirm_loss(&client.loss_of_records(&wanted).await, self.yes).await?;
         let own = super::own_topics(self.force);
         let answers = client.delete_records(wanted, own).await?;
         let outcomes = answers.into_iter().map(|(partition, answer)| Outcome {

@@ -84,6 +84,13 @@ pub fn total(rows: &[Progress]) -> Option<i64> {
     rows.iter().filter_map(|row| row.lag).reduce(|a, b| a + b)
 }
 
+/// The number of partitions with an offset that the total leaves out.
+pub fn unknown(rows: &[Progress]) -> usize {
+    rows.iter()
+        .filter(|row| row.current_offset.is_some() && row.lag.is_none())
+        .count()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

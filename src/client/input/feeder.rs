@@ -1,6 +1,8 @@
 //! Reads inputs and passes their records to a producer. It blocks, so it needs a thread of its own.
 
 use std::io::{self, BufRead, BufReader, Read};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -37,6 +39,8 @@ pub struct Feeder {
     encoder: Encoder,
     lookup: Option<Lookup>,
     pace: Pace,
+    /// The lowest timestamp that was sent.
+    pub oldest: Arc<AtomicI64>,
 }
 
 impl Feeder {
@@ -55,6 +59,7 @@ impl Feeder {
             encoder,
             lookup,
             pace: Pace::new(rate),
+            oldest: Arc::new(TimestampMs::MAX.into()),
         }
     }
 
@@ -125,6 +130,9 @@ impl Feeder {
                     "the topic has no partition {partition}; its partitions are 0 to {}",
                     partitions - 1
                 )));
+            }
+            if (0..self.oldest.load(Relaxed)).contains(&record.timestamp) {
+                self.oldest.store(record.timestamp, Relaxed);
             }
             self.pace.wait();
             if !self.producer.send_blocking(partition, record) {

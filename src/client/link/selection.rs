@@ -17,7 +17,7 @@ const INTERNAL: [&str; 5] = [
 ];
 /// Brokers give this prefix to their own topics, but so do some users.
 const RESERVED: &str = "__";
-/// The end of a name that nobody uses.
+/// The end of a name that no real topic or group has.
 const UNUSED: &str = "klamm-link-checks-its-rights";
 
 /// Compiled patterns. Each must match a whole name.

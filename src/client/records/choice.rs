@@ -7,18 +7,15 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::decoder::{Decoded, Decoder, Outcome};
-use crate::producer::partition_for_key;
 use crate::watch::PartitionCounts;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_protocol::record::owned::Record;
 
 #[derive(Clone, Debug, Default)]
 pub struct Choice {
-    /// `None`: all partitions, or the one of the key.
+    /// `None`: all partitions, also for a key. Clients have different partitioners, and topics grow.
     pub partitions: Option<BTreeSet<i32>>,
     pub key: Option<Bytes>,
-    /// Whether keys are decoded. The partition of a key then depends on its schema, and is not known.
-    pub decodes_keys: bool,
     /// Matches the key or the value.
     pub grep: Option<regex::bytes::Regex>,
 }
@@ -26,13 +23,12 @@ pub struct Choice {
 impl Choice {
     /// The partitions to read of a topic that has `count`, or the first that does not exist.
     pub fn of_topic(&self, topic: &str, count: i32) -> Result<Vec<TopicPartition>, i32> {
-        let numbers: Vec<i32> = match (&self.partitions, &self.key) {
-            (Some(wanted), _) => match wanted.iter().find(|partition| **partition >= count) {
+        let numbers: Vec<i32> = match &self.partitions {
+            Some(wanted) => match wanted.iter().find(|partition| **partition >= count) {
                 Some(missing) => return Err(*missing),
                 None => wanted.iter().copied().collect(),
             },
-            (None, Some(key)) if !self.decodes_keys => vec![partition_for_key(key, count)],
-            (None, _) => (0..count).collect(),
+            None => (0..count).collect(),
         };
         let named = numbers
             .into_iter()
@@ -117,16 +113,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_has_one_partition_unless_others_are_named() {
+    fn key_is_searched_in_all_partitions_unless_some_are_named() {
         let of_key = Choice {
             key: Some("42".into()),
             ..Choice::default()
         };
         let all = of_key.of_topic("t", 12).expect("it exists");
-        assert_eq!(
-            all,
-            [TopicPartition::new("t", partition_for_key(b"42", 12))]
-        );
+        assert_eq!(all.len(), 12);
         let named = Choice {
             partitions: Some([0, 2].into()),
             ..of_key

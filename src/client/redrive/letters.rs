@@ -16,6 +16,7 @@ use crate::Client;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_network::connection::ClientError;
+pub use klamm_protocol::dead_letter::progress_group;
 use klamm_protocol::record::owned::Record;
 
 /// No further letter is added to a portion of this size.
@@ -32,11 +33,6 @@ pub struct RedriveOptions {
     pub forget_skipped: bool,
     /// Maximum decompressed size of a batch, and of the records that one read keeps.
     pub read_max_bytes: usize,
-}
-
-/// The group that stores which dead letters of `group` were sent back.
-pub fn progress_group(group: &str) -> String {
-    format!("klamm-redrive-{group}")
 }
 
 #[derive(Default, Serialize)]

@@ -12,7 +12,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
-use serde::Serialize;
 
 use self::letters::DeadLetters;
 pub use self::letters::{RedriveOptions, Source, Summary, progress_group};
@@ -49,7 +48,7 @@ pub enum RedriveError {
 }
 
 /// The letters near the end of the dead-letter topic that were not sent back.
-#[derive(Default, Serialize)]
+#[derive(Default)]
 pub struct Newest {
     pub count: usize,
     /// Whether other offsets, which were not read, may have more of them.

@@ -23,6 +23,8 @@ const SCHEMAS_MAX: usize = 256;
 const SHORT_BYTES: usize = 4096;
 const SHORT_HEADER_BYTES: usize = 256;
 const FIELD_BYTES: usize = 256;
+/// In a download. Each of the columns may name the whole record.
+const WHOLE_FIELD_BYTES: usize = 1 << 20;
 const SHORT_HEADERS: usize = 32;
 /// Even a complete message shows no more, because a small compressed record can have millions.
 const HEADERS_MAX: usize = 10_000;
@@ -170,7 +172,12 @@ impl Decoder {
         };
         let text = text.filter(|it| json::is_valid(it));
         let paths = self.columns[side as usize].iter();
-        paths.map(|path| Datum::field(text?, path)).collect()
+        let limit = if self.is_complete {
+            WHOLE_FIELD_BYTES
+        } else {
+            FIELD_BYTES
+        };
+        paths.map(|path| Datum::field(text?, path, limit)).collect()
     }
 
     fn datum<'a>(&mut self, record: &RecordRef<'a>, side: Part, limit: usize) -> Option<Datum<'a>> {
@@ -233,13 +240,13 @@ impl<'a> Datum<'a> {
     }
 
     /// A string loses its quotes. Several values become an array.
-    fn field(text: &[u8], path: &Path) -> Option<Self> {
+    fn field(text: &[u8], path: &Path, limit: usize) -> Option<Self> {
         let mut values = Vec::new();
         path.any(text, &mut |value| {
             values.push(value);
-            values.len() == FIELD_BYTES
+            values.len() == limit
         });
-        let shown = |format, text: &[u8]| Self::decoded(format, text, text.len(), FIELD_BYTES);
+        let shown = |format, text: &[u8]| Self::decoded(format, text, text.len(), limit);
         Some(match values[..] {
             [] => return None,
             [value] => match json::string(value) {

@@ -5,7 +5,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 
 use super::scan::Chunk;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{BrokerId, Offset, TimestampMs, TopicPartition};
+use klamm_base::ids::{BrokerId, Offset, TopicPartition};
 use klamm_client::Client;
 use klamm_client::aborted::AbortedTransactions;
 use klamm_client::cluster::topic_name;
@@ -13,7 +13,6 @@ use klamm_client::consumer::are_records_late;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::problem::outcome;
 use klamm_network::connection::ClientError;
-use klamm_protocol::record::batches::batches;
 
 /// The last version with topic names.
 const VERSION: i16 = 12;
@@ -116,21 +115,4 @@ impl Fetch {
             .with_isolation_level(self.isolation as i8)
             .with_topics(vec![topic])
     }
-}
-
-/// The newest timestamp in the batch at an offset. `None` if one attempt fails.
-pub async fn first_timestamp(
-    client: &Client,
-    partition: TopicPartition,
-    from: Offset,
-) -> Option<TimestampMs> {
-    let fetch = Fetch {
-        partition,
-        from,
-        bytes: 1,
-        isolation: IsolationLevel::ReadUncommitted,
-    };
-    let chunk = fetch.attempt(client, None).await.ok()??;
-    let header = batches(&chunk.batches).next()?.ok()?.header;
-    Some(header.max_timestamp).filter(|it| *it >= 0 && !header.is_control())
 }

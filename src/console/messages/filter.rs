@@ -5,6 +5,7 @@ use serde::Deserialize;
 
 use super::hex;
 use super::json::{self, Path};
+use super::number::Comparison;
 use super::text::{Scratch, Text, unescaped};
 use klamm_protocol::record::records::Headers;
 
@@ -12,11 +13,11 @@ use klamm_protocol::record::records::Headers;
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Search {
-    /// A part of the key, the value or a header. The case of ASCII letters is ignored.
+    /// A part of the key, the value or a header. Case is ignored.
     Text(String),
     /// The whole key.
     Key(String),
-    /// A path, and the whole value of that field.
+    /// A path, and the whole value of that field, or a comparison with a number.
     Field(String, String),
     /// The name and the whole value of a header.
     Header(String, String),
@@ -32,7 +33,7 @@ enum Condition {
     Header(Whole, Whole),
     /// Also has the bytes that the text spells, if it consists of hexadecimal digits.
     Text(Text, Option<Box<Finder<'static>>>),
-    Field(Path, String, Text),
+    Field(Path, String, Text, Option<Comparison>),
 }
 
 /// A whole key, or the name or value of a header.
@@ -83,8 +84,9 @@ impl Filter {
         self.conditions.iter().all(|condition| match condition {
             Condition::Key(_) | Condition::Header(..) => true,
             Condition::Text(_, Some(spelled)) if spelled.find(body).is_some() => true,
-            Condition::Text(text, _) | Condition::Field(_, _, text) => {
-                text.may_be_in(scratch.lower_case(body))
+            Condition::Field(.., Some(number)) => number.may_be_in(body),
+            Condition::Text(text, _) | Condition::Field(_, _, text, None) => {
+                text.may_be_in(body, scratch)
             }
         })
     }
@@ -105,7 +107,8 @@ impl Condition {
             }
             Search::Field(path, value) => {
                 let text = Text::new(&value);
-                Self::Field(Path::new(&path), value, text)
+                let number = Comparison::parse(&value);
+                Self::Field(Path::new(&path), value, text, number)
             }
         }
     }
@@ -132,9 +135,13 @@ impl Condition {
                     || record.key.is_some_and(&mut contains)
                     || headers.any(|it| contains(it.0) || it.1.is_some_and(&mut contains))
             }
-            Self::Field(path, typed, text) => record.value.is_some_and(|value| {
-                text.may_be_in(scratch.lower_case(value))
-                    && path.any(value, &mut |it| json::has(it, typed))
+            Self::Field(path, typed, text, number) => record.value.is_some_and(|value| {
+                let number = number.as_ref();
+                let matches = |json: &[u8]| {
+                    json::equals(json, typed) || number.is_some_and(|it| it.accepts(json))
+                };
+                number.map_or_else(|| text.may_be_in(value, scratch), |it| it.may_be_in(value))
+                    && path.any(value, &mut |it| json::has(it, &matches))
                     && json::is_valid(value)
             }),
         }

@@ -31,8 +31,15 @@ impl Path {
 
     /// Calls `visit` for each value at this path, until it returns true.
     pub fn any<'a>(&self, json: &'a [u8], visit: &mut dyn FnMut(&'a [u8]) -> bool) -> bool {
-        let mut readings = self.readings.iter();
-        readings.any(|path| walk(json.trim_ascii(), path, DEPTH, visit))
+        // Both readings may lead to the same value, so only the first one that has a value counts.
+        let mut has_value = false;
+        self.readings.iter().any(|path| {
+            !has_value
+                && walk(json.trim_ascii(), path, DEPTH, &mut |value| {
+                    has_value = true;
+                    visit(value)
+                })
+        })
     }
 }
 
@@ -150,13 +157,13 @@ pub fn equals(json: &[u8], typed: &str) -> bool {
         || differ_only_in_layout(json, typed.as_bytes())
 }
 
-/// Like [`equals`], but any element of an array may match.
-pub fn has(json: &[u8], typed: &str) -> bool {
-    fn within(json: &[u8], typed: &str, depth: usize) -> bool {
+/// Whether a value matches, or any element if it is an array.
+pub fn has(json: &[u8], matches: &dyn Fn(&[u8]) -> bool) -> bool {
+    fn within(json: &[u8], matches: &dyn Fn(&[u8]) -> bool, depth: usize) -> bool {
         let is_array = depth > 0 && json.starts_with(b"[");
-        equals(json, typed) || is_array && parts(json).any(|it| within(it, typed, depth - 1))
+        matches(json) || is_array && parts(json).any(|it| within(it, matches, depth - 1))
     }
-    within(json, typed, DEPTH)
+    within(json, matches, DEPTH)
 }
 
 pub fn differ_only_in_layout(json: &[u8], typed: &[u8]) -> bool {
@@ -195,7 +202,23 @@ mod tests {
     use super::*;
 
     fn has_field(json: &[u8], path: &str, typed: &str) -> bool {
-        Path::new(path).any(json, &mut |value| has(value, typed))
+        Path::new(path).any(json, &mut |value| has(value, &|it| equals(it, typed)))
+    }
+
+    #[test]
+    fn each_value_is_visited_once() {
+        for (json, path) in [
+            (r#"{"a.b":1}"#, r#"["a.b"]"#),
+            ("[1]", "[0]"),
+            (r#"[{"a":1}]"#, "[*].a"),
+        ] {
+            let mut values = Vec::new();
+            Path::new(path).any(json.as_bytes(), &mut |value| {
+                values.push(value);
+                false
+            });
+            assert_eq!(values, [b"1"], "{path}");
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod fetch;
 mod filter;
 pub mod hex;
 mod json;
+mod number;
 mod page;
 mod protobuf;
 mod query;
@@ -18,8 +19,6 @@ mod scan;
 #[cfg(test)]
 mod tests;
 mod text;
-
-pub use self::fetch::first_timestamp;
 
 use std::sync::Arc;
 use std::time::Duration;

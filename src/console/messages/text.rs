@@ -5,6 +5,7 @@
 //! regular expression, for the command line and for highlighting.
 
 use std::cmp::Reverse;
+use std::io::Write;
 
 use memchr::memmem::Finder;
 
@@ -17,8 +18,11 @@ const OUTSIDE: u8 = 0xff;
 /// Each piece costs a pass over every batch.
 const PIECES_MAX: usize = 4;
 
+type LowerCase = for<'a> fn(&[u8], &'a mut Vec<u8>) -> &'a [u8];
+
 pub struct Text {
     spellings: Vec<Spelling>,
+    lower_case: LowerCase,
 }
 
 /// All finders are in lower case.
@@ -40,29 +44,33 @@ pub struct Scratch {
 
 impl Text {
     pub fn new(text: &str) -> Self {
-        let lower = spellings(text).map(|it| it.to_ascii_lowercase());
-        let first = |(at, it): &(usize, &String)| !lower[..*at].contains(it);
+        // Only a text with other letters pays for their slower conversion.
+        let has_other_letters =
+            text.contains(|it: char| !it.is_ascii() && (it.is_lowercase() || it.is_uppercase()));
+        let lower_case: LowerCase = if has_other_letters {
+            unicode_lower_case
+        } else {
+            lower_case
+        };
+        let lower = spellings(text).map(|it| lower_case(it.as_bytes(), &mut Vec::new()).to_vec());
+        let first = |(at, it): &(usize, &Vec<u8>)| !lower[..*at].contains(it);
         let different = lower.iter().enumerate().filter(first);
         Self {
-            spellings: different.map(|it| Spelling::new(it.1.as_bytes())).collect(),
+            spellings: different.map(|it| Spelling::new(it.1)).collect(),
+            lower_case,
         }
     }
 
-    /// False if no part of these bytes has the text. They come from [`Scratch::lower_case`].
-    pub fn may_be_in(&self, lower: &[u8]) -> bool {
+    /// False if no part of these bytes has the text.
+    pub fn may_be_in(&self, bytes: &[u8], scratch: &mut Scratch) -> bool {
+        let lower = (self.lower_case)(bytes, &mut scratch.lower);
         self.spellings.iter().any(|it| it.may_be_in(lower))
     }
 
     pub fn is_in(&self, bytes: &[u8], scratch: &mut Scratch) -> bool {
-        let lower = lower_case(bytes, &mut scratch.lower);
+        let lower = (self.lower_case)(bytes, &mut scratch.lower);
         let mut candidates = self.spellings.iter().filter(|it| it.may_be_in(lower));
         candidates.any(|it| it.is_in(bytes, lower, &mut scratch.layout))
-    }
-}
-
-impl Scratch {
-    pub fn lower_case(&mut self, bytes: &[u8]) -> &[u8] {
-        lower_case(bytes, &mut self.lower)
     }
 }
 
@@ -107,7 +115,7 @@ impl Spelling {
 
 /// A text as it is, with the characters that the pages escape, and as writers of JSON escape it. Some of those
 /// escape all but ASCII, some the slash, and Go's the characters of HTML.
-fn spellings(text: &str) -> [String; 8] {
+fn spellings(text: &str) -> [String; 10] {
     let quoted = serde_json::to_string(text).expect("a string is JSON");
     let usual = &quoted[1..quoted.len() - 1];
     let ascii = escaped(usual, |it| !it.is_ascii());
@@ -116,6 +124,8 @@ fn spellings(text: &str) -> [String; 8] {
         unescaped(text),
         escaped(text, |it| !it.is_ascii()),
         text.replace('/', "\\/"),
+        escaped(text, |it| !it.is_ascii()).replace('/', "\\/"),
+        escaped(text, |it| "<>&".contains(it)),
         usual.to_owned(),
         escaped(usual, |it| "<>&".contains(it)),
         ascii.replace('/', "\\/"),
@@ -221,6 +231,43 @@ fn lower_case<'a>(bytes: &[u8], scratch: &'a mut Vec<u8>) -> &'a [u8] {
     &scratch[..bytes.len()]
 }
 
+/// Also converts the letters that JSON has as escapes.
+fn unicode_lower_case<'a>(bytes: &[u8], out: &'a mut Vec<u8>) -> &'a [u8] {
+    const ESCAPE_LEN: usize = "\\u0000".len();
+    let escape = |text: &str| {
+        char::from_u32(u32::from_str_radix(text.strip_prefix("\\u")?.get(..4)?, 16).ok()?)
+    };
+    out.clear();
+    for chunk in bytes.utf8_chunks() {
+        let mut rest = chunk.valid();
+        while let Some(character) = rest.chars().next() {
+            if let Some(escaped) = escape(rest) {
+                write!(out, "\\u{:04x}", u32::from(folded(escaped)))
+                    .expect("a vector can be written to");
+                rest = &rest[ESCAPE_LEN..];
+            } else {
+                out.extend(folded(character).encode_utf8(&mut [0; 4]).as_bytes());
+                rest = &rest[character.len_utf8()..];
+            }
+        }
+        out.extend(chunk.invalid());
+    }
+    out
+}
+
+/// Some letters have two lower cases, such as the Greek sigma.
+fn folded(character: char) -> char {
+    if character.is_ascii() {
+        return character.to_ascii_lowercase();
+    }
+    let mut upper = character.to_uppercase();
+    let upper = upper
+        .next()
+        .filter(|_| upper.len() == 0)
+        .unwrap_or(character);
+    upper.to_lowercase().next().unwrap_or(character)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -230,7 +277,7 @@ mod tests {
         let text = Text::new(typed);
         let mut scratch = Scratch::default();
         let is_found = text.is_in(stored.as_bytes(), &mut scratch);
-        assert!(!is_found || text.may_be_in(scratch.lower_case(stored.as_bytes())));
+        assert!(!is_found || text.may_be_in(stored.as_bytes(), &mut scratch));
         is_found
     }
 
@@ -275,6 +322,10 @@ mod tests {
             (r#""url": "a/b""#, r#"{"url":"a\/b"}"#, true),
             ("a<b", r#"{"x":"a\u003cb"}"#, true),
             ("say \"😀\"", r#"["say \"\ud83d\ude00\""]"#, true),
+            ("москва, KÖLN", "Москва, Köln", true),
+            ("мир", r#"["\u041C\u0438\u0420"]"#, true),
+            ("ΟΔΟΣ", "οδος", true),
+            ("köln", "koln", false),
             ("new york", r#"{"city":"newyork","york":"new"}"#, false),
             ("newyork", r#"{"city":"new york"}"#, false),
             (r#""n": "a, b""#, r#"{"n":"a,b"}"#, false),

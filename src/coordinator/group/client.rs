@@ -4,6 +4,8 @@ use std::net::IpAddr;
 
 use kafka_protocol::protocol::StrBytes;
 
+use klamm_base::findings::ClientName;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Client {
     /// The client id of the header; may be empty.
@@ -17,6 +19,24 @@ impl Client {
         Self {
             id: StrBytes::from_string(id.to_owned()),
             host: StrBytes::from_string(format!("/{}", address.to_canonical())),
+        }
+    }
+}
+
+/// A member of any kind of group.
+#[derive(Clone, Copy)]
+pub struct Named<'a> {
+    pub id: &'a StrBytes,
+    pub client_id: &'a StrBytes,
+    pub host: &'a StrBytes,
+}
+
+impl Named<'_> {
+    pub fn client(&self) -> ClientName {
+        ClientName {
+            id: format!("{:.200}", self.client_id.as_str()),
+            address: self.host.trim_start_matches('/').to_owned(),
+            principal: None,
         }
     }
 }

@@ -32,6 +32,7 @@ use super::config::GroupConfig;
 use super::consumer;
 use super::consumer::describe::Description;
 use super::consumer::heartbeat::Heartbeat;
+use super::facts::{Census, GroupFacts, Inquiry};
 use super::request::{DeletedTopic, GroupFilter, GroupRequest, GroupResponse, Joining, Outsider};
 use super::shard::GroupShard;
 use super::shard::commit::{refuse_commit, refuse_transactional_commit};
@@ -44,7 +45,6 @@ use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::events::{Actor, Events};
 use klamm_base::ids::{LeaderEpoch, TopicId};
 use klamm_base::metadata::MetadataImage;
-use klamm_base::metrics::groups::GroupGauges;
 use klamm_base::tasks::Restarter;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_storage::producer_state::VerificationGuard;
@@ -376,29 +376,27 @@ impl GroupCoordinator {
         })
     }
 
-    /// The state of this broker's groups, for metrics. Shards that are loading or stopping are
-    /// missing.
-    pub fn gauges(&self) -> Later<Vec<GroupGauges>> {
-        let answers: Vec<_> = self
-            .shards
-            .mailboxes()
-            .iter()
-            .map(|mailbox| mailbox.submit(GroupRequest::Gauges))
-            .collect();
+    /// The state of this broker's groups, for metrics and `klamm doctor`.
+    pub fn census(&self, inquiry: &Inquiry) -> Later<Census> {
+        /// A shard does not answer while its disk or its followers hang.
+        const PATIENCE: Duration = Duration::from_secs(2);
+        let mailboxes = match &inquiry.group {
+            Some(group) => Vec::from_iter(self.shards.mailbox(self.partition_for(group))),
+            None => self.shards.mailboxes(),
+        };
+        let answers = join_all(mailboxes.iter().map(|mailbox| {
+            let answer = mailbox.submit(GroupRequest::Facts(inquiry.clone()));
+            tokio::time::timeout(PATIENCE, answer)
+        }));
         Box::pin(async move {
-            // A shard whose disk hangs is left out.
-            const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
-            join_all(
-                answers
-                    .into_iter()
-                    .map(|it| tokio::time::timeout(PATIENCE, it)),
-            )
-            .await
-            .into_iter()
-            .flatten()
-            .flatten()
-            .flat_map(Vec::<GroupGauges>::from)
-            .collect()
+            let mut census = Census::default();
+            for answer in answers.await {
+                match answer {
+                    Ok(Ok(groups)) => census.groups.extend(Vec::<GroupFacts>::from(groups)),
+                    _ => census.is_incomplete = true,
+                }
+            }
+            census
         })
     }
 

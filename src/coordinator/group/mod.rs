@@ -11,11 +11,13 @@
 //!    group of a request, and replays records.
 //! 5. [`coordinator`]: routes a request to the shard that leads the group's partition.
 
+mod churn;
 pub mod classic;
 pub mod client;
 pub mod config;
 pub mod consumer;
 pub mod coordinator;
+pub mod facts;
 pub mod offsets;
 mod pace;
 pub mod reconcile;

@@ -23,6 +23,7 @@ use super::client::Client;
 use super::config::GroupConfig;
 use super::consumer::describe::Description;
 use super::consumer::heartbeat::Heartbeat;
+use super::facts::{GroupFacts, Inquiry};
 use super::share::group::ShareGroup;
 use super::share::heartbeat::{ShareBeat, ShareHeartbeat};
 use super::share::state_change::{OffsetChange, StateChange};
@@ -33,7 +34,6 @@ use klamm_base::ApiError;
 use klamm_base::events::Actor;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
-use klamm_base::metrics::groups::GroupGauges;
 use klamm_storage::producer_state::VerificationGuard;
 
 /// A JoinGroup with everything that its answer depends on.
@@ -158,8 +158,7 @@ pub enum GroupRequest {
     },
     List(Arc<GroupFilter>),
     Delete(Vec<StrBytes>, Actor),
-    /// The state of all groups, for metrics.
-    Gauges,
+    Facts(Inquiry),
     /// The end marker of a transaction for this partition (WriteTxnMarkers).
     EndTransaction(EndOfTransaction),
     TopicsDeleted(Arc<[DeletedTopic]>),
@@ -183,7 +182,7 @@ responses! {
         Describe(Vec<DescribedGroup>),
         List(Vec<ListedGroup>),
         Delete(Vec<DeletableGroupResult>),
-        Gauges(Vec<GroupGauges>),
+        Facts(Vec<GroupFacts>),
         ShareHeartbeat(Result<ShareBeat, ApiError>),
         StreamsHeartbeat(Result<StreamsBeat, ApiError>),
         ShareGroup(Result<ShareGroup, ApiError>),

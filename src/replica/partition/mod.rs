@@ -21,6 +21,7 @@ mod replicate;
 mod report;
 mod role;
 mod state;
+mod unread;
 mod upkeep;
 mod uploads;
 mod watch;

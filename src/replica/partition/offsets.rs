@@ -45,6 +45,8 @@ pub enum OffsetQuestion {
 pub struct Deletion {
     /// The new log start offset (`deleteRecordsOnLeader`).
     pub log_start: Offset,
+    /// The number of offsets that clients could read before.
+    pub count: i64,
     /// Must sync the log start offset ([`klamm_storage::LogManager::sync_log_start_offsets`]).
     pub directory: Arc<LogDirectory>,
     /// The leader epoch and the offset to record in the metadata; `None` without other replicas and uploads.
@@ -167,12 +169,14 @@ impl Partition {
         if offset > log.high_watermark() {
             return Err(ErrorCode::OffsetOutOfRange);
         }
+        let count = (offset - log.partition_start()).max(0);
         if !is_in_metadata {
             log.maybe_increment_log_start_offset(offset)
                 .map_err(|e| e.code())?;
         }
         let deleted = Deletion {
             log_start: log.partition_start().max(offset),
+            count,
             directory: log.directory().clone(),
             for_metadata: (has_others || is_in_metadata).then_some((leader_epoch, offset)),
         };

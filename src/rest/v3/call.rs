@@ -9,10 +9,12 @@ use serde_json::value::RawValue;
 use super::resource::Place;
 use klamm_base::ids::BrokerId;
 use klamm_client::cluster::Topics;
+use klamm_client::deletions::Loss;
 use klamm_client::metadata::Topic;
 use klamm_client::problem::outcome;
 use klamm_client::{Client, ClusterMetadata};
-use klamm_web::{Error, Request, Response, media};
+use klamm_web::header::{HeaderValue, WARNING};
+use klamm_web::{Error, Request, Response, media, response};
 
 pub type Answer = Result<Response, Error>;
 
@@ -120,4 +122,15 @@ pub fn config_value(name: &str, json: Option<&RawValue>) -> Result<String, Error
         }
         plain => Ok(plain.into()),
     }
+}
+
+/// An empty response. Confluent's API has no body for these changes, so a header says what they delete.
+pub fn warned(loss: &Loss) -> Response {
+    let mut response = response::no_content();
+    if let Some(text) = loss.warning()
+        && let Ok(value) = HeaderValue::try_from(format!("299 klamm {text:?}"))
+    {
+        response.headers_mut().insert(WARNING, value);
+    }
+    response
 }

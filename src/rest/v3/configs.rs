@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::call::{Answer, Call, config_value};
+use super::call::{Answer, Call, config_value, warned};
 use super::resource::{List, Object, Place};
 use klamm_base::config::describe::is_listed_only_if_set;
 use klamm_client::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
@@ -232,11 +232,12 @@ impl Owner {
     }
 
     async fn apply(&self, call: &Call, changes: &[ConfigChange], validate_only: bool) -> Answer {
+        let loss = call.client.loss_of_changes(&self.resource, changes).await;
         let altering = call
             .client
             .alter_configs(&self.resource, changes, validate_only);
         altering.await?;
-        Ok(response::no_content())
+        Ok(warned(&loss))
     }
 
     fn shown(&self, entry: &ConfigEntry) -> Object {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::call::{Answer, Call, config_value, invalid_payload};
+use super::call::{Answer, Call, config_value, invalid_payload, warned};
 use super::resource::{List, Object, with_location};
 use crate::spelling::{number, required_number};
 use klamm_base::ids::BrokerId;
@@ -93,9 +93,10 @@ pub async fn add_partitions(_: Arc<()>, request: Request) -> Answer {
 pub async fn delete(_: Arc<()>, request: Request) -> Answer {
     let call = Call::new(request)?;
     let name = call.request.param("topic_name");
+    let loss = call.client.loss_of_topics(&[name]).await;
     // Confluent's proxy deletes any topic, and its API has no way to insist.
     call.client.delete_topic(name, OwnTopics::Force).await?;
-    Ok(response::no_content())
+    Ok(warned(&loss))
 }
 
 impl NewTopic {

@@ -417,11 +417,15 @@ impl Encoder<'_> {
     }
 
     /// Except in a default, branches of the value's own shape come first: `5` is an int in a union of
-    /// double and int.
+    /// double and int. A string comes before bytes.
     fn first_fitting_branch(&mut self, union: &Union, value: &Value) -> Option<usize> {
         let (types, shape) = (self.types, Some(Shape::of(value)));
         let is_default = self.syntax == Syntax::Default;
-        let preferred = |at: &usize| is_default || types[union.branches[*at].id].shape() == shape;
+        let has_string = union.positions.contains_key("string");
+        let preferred = |at: &usize| {
+            let branch = &types[union.branches[*at].id];
+            is_default || (branch.shape() == shape && !(has_string && branch.is_raw_bytes()))
+        };
         let all = || 0..union.branches.len();
         let mut order = all()
             .filter(preferred)

@@ -184,6 +184,12 @@ impl Kind {
 }
 
 impl Type {
+    /// Whether its text has one character for each byte. That would store `é` as one byte, which is not UTF-8.
+    pub fn is_raw_bytes(&self) -> bool {
+        matches!(self.kind, Kind::Bytes | Kind::Fixed(_))
+            && !self.logical.is_some_and(|it| it.has_text())
+    }
+
     /// The name of this type as a branch of a union.
     pub fn label(&self) -> &str {
         self.named
@@ -238,18 +244,20 @@ impl Record {
 
 impl Union {
     /// The first branch of each shape is bare. If several are objects, all of them are named, because
-    /// the name is what tells events of different types apart.
+    /// the name is what tells events of different types apart. Bytes are named if there is a string.
     fn mark_bare(&mut self, types: &[Type]) {
         let is_object = |it: &&Branch| types[it.id].shape() == Some(Shape::Object);
         let mut taken = Vec::new();
         if self.branches.iter().filter(is_object).count() > 1 {
             taken.push(Some(Shape::Object));
         }
+        let has_string = self.positions.contains_key("string");
         for branch in &mut self.branches {
             let it = &types[branch.id];
             let looks_named = matches!(&it.kind, Kind::Record(record)
                 if matches!(&record.fields[..], [only] if self.positions.contains_key(&only.name)));
-            branch.bare = !looks_named && !taken.contains(&it.shape());
+            branch.bare =
+                !(looks_named || (has_string && it.is_raw_bytes())) && !taken.contains(&it.shape());
             taken.extend(branch.bare.then(|| it.shape()));
         }
     }

@@ -114,18 +114,14 @@ fn groups_show_their_lag_and_are_reset_after_a_preview() {
     assert_eq!(client.commit("../g", "t", 1), None);
     assert_eq!(column(&api.get("groups"), "name"), json!(["../g"]));
     let group = api.get("group?name=..%2Fg");
+    assert_eq!(group["lag"], 3);
     assert_eq!(
-        (&group["lag"], &group["oldest_unread"]),
-        (&json!(3), &json!(now - 30 * MINUTE))
+        group["oldest_unread"]["ms"].as_i64().unwrap() / (10 * MINUTE),
+        3
     );
-    // The same offset again is no progress.
-    client.commit("../g", "t", 1);
     assert_eq!(
-        column(
-            &api.post("group-lags", json!(["../g", "none"])),
-            "still_since"
-        ),
-        json!([group["still_since"]])
+        column(&api.post("group-lags", json!(["../g", "none"])), "lag"),
+        json!([3])
     );
 
     let preview = |to: Value| api.post("group/preview?name=..%2Fg", json!({ "to": to }));
@@ -148,7 +144,10 @@ fn groups_show_their_lag_and_are_reset_after_a_preview() {
     assert_eq!(client.committed("../g", "t"), Ok(3));
     let moved = api.get("group?name=..%2Fg");
     assert_eq!(moved["lag"], 1);
-    assert!(moved["still_since"].as_i64() > group["still_since"].as_i64());
+    assert_eq!(
+        moved["oldest_unread"]["ms"].as_i64().unwrap() / (10 * MINUTE),
+        1
+    );
     api.call("DELETE", "group?name=..%2Fg", json!(0)).ok();
     api.call("GET", "group?name=..%2Fg", json!(0)).error(404);
 }

@@ -20,7 +20,14 @@ const SETTINGS: [&str; 3] = [
 ];
 const PREVIEW: &str = "group/redrive-preview?name=workers";
 const REDRIVE: &str = "group/redrive?name=workers";
-const NEWEST: &str = "group/dead-letters?name=workers";
+
+/// The message of the finding about dead letters.
+fn new_letters(api: &Api) -> Option<String> {
+    let report = api.get("problems");
+    let mut findings = report["findings"].as_array().unwrap().iter();
+    let finding = findings.find(|it| it["kind"] == "dead_letters" && it["group"] == "workers")?;
+    Some(finding["message"].to_string())
+}
 
 /// Three records in each of two partitions. The group has read the first of each.
 fn billing() -> (TestNode, Terminal, Api) {
@@ -99,31 +106,6 @@ fn reset_is_refused_if_the_group_has_moved_since_the_preview() {
 }
 
 #[test]
-fn a_partition_stands_still_while_the_group_moves_in_another() {
-    let (_node, at, api) = billing();
-    let look = || api.post("group-lags?overdue=true", json!(["billing"]))[0].clone();
-    let before = look();
-    assert_eq!(before["lag"], 4);
-    assert!(before["overdue"].as_i64() >= Some(2), "{before}");
-    at.ok("group reset-offsets billing --topic orders:0 --shift-by 1 --execute");
-    let after = look();
-    assert_eq!(column(&after["waiting"], "partition"), json!([1, 0]));
-    assert_eq!(after["waiting"][0], before["waiting"][1]);
-    assert!(after["waiting"][1]["still_since"].as_i64() > before["at"].as_i64());
-}
-
-#[test]
-fn only_old_unread_records_are_overdue() {
-    let (_node, at, api) = billing();
-    at.ok("group reset-offsets billing --topic orders:1 --to-latest --execute");
-    let in_half_an_hour = api.get("group?name=billing")["at"].as_i64().unwrap() + 1_800_000;
-    let produce = format!("produce orders -p 0 --timestamp {in_half_an_hour}");
-    at.ok_with("new\n", &produce);
-    let group = &api.post("group-lags?overdue=true", json!(["billing"]))[0];
-    assert_eq!((&group["lag"], &group["overdue"]), (&json!(3), &json!(2)));
-}
-
-#[test]
 fn a_transaction_marker_is_no_waiting_message() {
     let node = TestNode::start(&SETTINGS);
     let (at, api) = (Terminal::at(&node), Api::of(node.address()));
@@ -163,10 +145,10 @@ fn dead_letters_are_counted_and_sent_once_by_the_console_and_the_command_togethe
     wait_for_letters(&api, 7);
     reject(&at, "workers", 300, "");
     wait_for_letters(&api, 307);
-    let newest = api.get(NEWEST);
-    assert_eq!(
-        (&newest["count"], &newest["has_more"]),
-        (&json!(200), &json!(true))
+    assert!(
+        new_letters(&api)
+            .unwrap()
+            .contains("at least 200 dead letters")
     );
     assert_eq!(run(&api, PREVIEW, json!({})), 300);
     let end = || api.get("topics/jobs")["partitions"][0]["end"].clone();
@@ -180,7 +162,7 @@ fn dead_letters_are_counted_and_sent_once_by_the_console_and_the_command_togethe
     assert_eq!(at.json("share redrive workers")["records"]["jobs"], 200);
     assert_eq!(run(&api, REDRIVE, json!({})), 200);
     assert!(at.ok("share redrive workers --execute").contains("nothing"));
-    assert_eq!(api.get(NEWEST)["count"], 0);
+    assert_eq!(new_letters(&api), None);
     let sent = at.ok("consume jobs --offset 300 --exit-at-end");
     let mut sent: Vec<usize> = sent.lines().map(|it| it.parse().unwrap()).collect();
     sent.sort_unstable();
@@ -203,7 +185,7 @@ fn redrive_names_each_missing_right() {
         (Read, Group, "klamm-redrive-workers"),
         (Read, Topic, "dlq.jobs"),
     ] {
-        assert_eq!(alice.get(NEWEST), json!(null));
+        assert_eq!(new_letters(&alice), None);
         let message = alice.call("POST", REDRIVE, json!({})).error(40301);
         let right = format!("lacks the right {} on", operation.name());
         assert!(

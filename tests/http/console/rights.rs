@@ -78,6 +78,7 @@ fn every_route_checks_rights() {
             r#"{"retention.ms":"1d"}"#,
             Refused,
         ),
+        ("POST", "topics/new/settings-preview", "{}", Refused),
         ("DELETE", "topics/new/messages", "", Refused),
         ("DELETE", "topics/new", "", Refused),
         ("POST", "topics/salaries/read", "", Refused),
@@ -95,12 +96,8 @@ fn every_route_checks_rights() {
         ),
         ("PUT", "group/offsets?name=payroll", offsets, Refused),
         ("DELETE", "group?name=payroll", "", Refused),
-        (
-            "GET",
-            "group/dead-letters?name=workers",
-            "",
-            Hidden("count"),
-        ),
+        ("GET", "problems?group=workers", "", Refused),
+        ("GET", "problems", "", Hidden("salaries")),
         ("POST", "group/redrive-preview?name=workers", "", Refused),
         ("POST", "group/redrive?name=workers", "", Refused),
         ("PUT", "user?name=x", r#""secret""#, Refused),
@@ -152,10 +149,7 @@ fn the_right_to_describe_shows_no_contents_and_changes_nothing() {
     );
 
     let group = alice.get("group?name=payroll");
-    assert_eq!(
-        (&group["lag"], &group["oldest_unread"]),
-        (&json!(1), &json!(null))
-    );
+    assert_eq!(group["lag"], 1);
     alice
         .call("POST", "topics/salaries/read", json!({}))
         .error(40301);

@@ -10,6 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::authentication::{enabled, mechanisms, refuse};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
+use crate::doctor::causes::access::needless_login;
 use klamm_base::ErrorCode;
 
 pub fn handle(cx: &Context, request: SaslHandshakeRequest) -> Reply<SaslHandshakeResponse> {
@@ -17,6 +18,10 @@ pub fn handle(cx: &Context, request: SaslHandshakeRequest) -> Reply<SaslHandshak
     let refused = |code: ErrorCode| SaslHandshakeResponse::default().with_error_code(code.code());
     if !session.login.may_begin(now) {
         let response = refused(ErrorCode::IllegalSaslState);
+        let protocol = session.security_protocol();
+        if !protocol.has_sasl() {
+            session.report(needless_login(protocol));
+        }
         if !session.login.is_required() {
             return Reply::Now(response);
         }

@@ -8,7 +8,7 @@ use crate::api::session::{Context, Session};
 use klamm_base::ErrorCode;
 use klamm_base::events::{Event, Filter, Kind};
 use klamm_base::metadata::access::AclOperation::{Describe, DescribeConfigs};
-use klamm_base::metadata::access::AclResourceType::{Group, Topic};
+use klamm_base::metadata::access::AclResourceType::{Group, Subject, Topic};
 use klamm_protocol::events::{DescribeEventsRequest, DescribeEventsResponse, LIMIT_MAX};
 
 pub fn handle(cx: &Context, request: DescribeEventsRequest) -> Reply<DescribeEventsResponse> {
@@ -66,6 +66,10 @@ fn visible_part(session: &Session, event: &Event, filter: &Filter) -> Option<Eve
     let operation = if is_config { DescribeConfigs } else { Describe };
     let may_see = |kind, name: &str| session.may_quietly(operation, kind, name);
     if event.group.as_ref().is_some_and(|it| !may_see(Group, it))
+        || event
+            .subject
+            .as_ref()
+            .is_some_and(|it| !may_see(Subject, it))
         || filter.topic.as_ref().is_some_and(|it| !may_see(Topic, it))
     {
         return None;

@@ -37,6 +37,7 @@ use crate::api::partition_view::{PartitionView, ids};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::cluster_view::topics::is_internal;
+use crate::doctor::causes::records::unknown_topic;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{NO_LEADER, TopicId};
 use klamm_base::metadata::access::AclOperation::{Create, Describe};
@@ -130,6 +131,22 @@ fn invalid_request(version: i16, topics: &[MetadataRequestTopic]) -> MetadataRes
     }
 }
 
+fn report_unknown(session: &Session, topics: &[MetadataResponseTopic]) {
+    /// A request can name a million.
+    const MOST: usize = 100;
+    let failed = topics
+        .iter()
+        .filter(|it| it.error_code != 0 && !session.is_tool());
+    for topic in failed.take(MOST) {
+        if let (Some(name), Some(code)) = (&topic.name, ErrorCode::try_from_code(topic.error_code))
+            && !is_internal(name)
+            && let Some(incident) = unknown_topic(name, code)
+        {
+            session.report(incident);
+        }
+    }
+}
+
 struct Answer {
     version: i16,
     all: bool,
@@ -208,7 +225,7 @@ impl Answer {
         let is_own = |b: &&MetadataResponseBroker| b.node_id.0 == session.broker.id;
         let controller = brokers.iter().find(is_own).or(brokers.first());
         let controller = controller.map_or(BrokerId(NO_LEADER), |b| b.node_id);
-        let topics = match self.all {
+        let topics: Vec<_> = match self.all {
             true => image
                 .topics()
                 .iter()
@@ -221,6 +238,7 @@ impl Answer {
                 .map(|t| self.requested(session, &image, &offline, t, failed))
                 .collect(),
         };
+        report_unknown(session, &topics);
         let response = MetadataResponse::default()
             .with_brokers(brokers)
             .with_controller_id(controller)

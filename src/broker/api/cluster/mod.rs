@@ -9,6 +9,7 @@ pub mod describe_cluster;
 pub mod describe_events;
 pub mod describe_log_dirs;
 pub mod describe_node;
+pub mod describe_problems;
 pub mod describe_quorum;
 pub mod get_telemetry_subscriptions;
 pub mod links;

@@ -31,10 +31,12 @@ use crate::cluster_view::topics::is_internal;
 use crate::replication::deletions::{self, Deletions};
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::events::{Actor, Event, Kind};
 use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_base::metadata::access::AclOperation::Delete;
 use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_base::tasks::blocking;
+use klamm_base::words::plural;
 use klamm_replica::partition::Partition;
 use klamm_replica::waiters::Signal;
 use klamm_storage::{LogDirectory, LogManager};
@@ -48,6 +50,7 @@ type Deleted = (DeleteRecordsPartitionResult, Option<Unfinished>);
 /// A new log start offset that must be durable, and known to the followers.
 struct Unfinished {
     partition: Arc<Partition>,
+    count: i64,
     directory: Arc<LogDirectory>,
     /// The leader epoch and the offset for the metadata.
     for_metadata: Option<(LeaderEpoch, Offset)>,
@@ -60,6 +63,7 @@ pub fn handle(cx: &Context, request: DeleteRecordsRequest) -> Reply<DeleteRecord
     let topics = request.topics.into_iter();
     let topics: Vec<_> = topics.map(|it| (it.name.clone(), find(cx, it))).collect();
     let broker = cx.broker().clone();
+    let by = cx.session.actor();
     let timeout = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let began = Instant::now();
     let found = topics.iter().flat_map(|(_, asked)| asked);
@@ -67,16 +71,17 @@ pub fn handle(cx: &Context, request: DeleteRecordsRequest) -> Reply<DeleteRecord
     let bucket = broker.front.bucket.get();
     let waiting = bucket.and_then(|it| it.before_deletion(found.collect(), began + timeout / 2));
     let Some(waiting) = waiting else {
-        return delete_all(broker, topics, began + timeout);
+        return delete_all(broker, &by, topics, began + timeout);
     };
     Reply::Postponed(Box::pin(async move {
         waiting.await;
-        delete_all(broker, topics, began + timeout)
+        delete_all(broker, &by, topics, began + timeout)
     }))
 }
 
 fn delete_all(
     broker: Arc<Broker>,
+    by: &Actor,
     topics: Vec<(TopicName, Vec<Asked>)>,
     deadline: Instant,
 ) -> Reply<DeleteRecordsResponse> {
@@ -84,6 +89,10 @@ fn delete_all(
         .into_iter()
         .map(|(name, asked)| (name, asked.into_iter().map(delete).collect()))
         .collect();
+    // The records may be gone even if the client gets an error, or does not wait for the response.
+    for event in topics.iter().filter_map(|(_, deleted)| event_of(deleted)) {
+        broker.events().record(event.by(by.clone()));
+    }
     Reply::later(async move {
         let logs = broker.clone();
         let sync = move || {
@@ -114,6 +123,25 @@ fn delete_all(
         }
         response
     })
+}
+
+/// `None` if the request deletes nothing of this topic.
+fn event_of(deleted: &[Deleted]) -> Option<Event> {
+    let changed = deleted
+        .iter()
+        .filter_map(|(_, it)| it.as_ref())
+        .filter(|it| it.count > 0);
+    let count = changed
+        .clone()
+        .map(|it| it.count)
+        .reduce(i64::saturating_add)?;
+    let message = format!("A request deleted {}.", plural(count, "record"));
+    let names = changed.map(|it| it.partition.name());
+    Some(
+        names.fold(Event::new(Kind::RecordsDeleted, message), |event, name| {
+            event.partition(&name.topic, name.partition)
+        }),
+    )
 }
 
 /// Records the deletions of replicated or uploaded partitions in the metadata, with one request. Where that
@@ -212,6 +240,7 @@ fn delete((asked, found): Asked) -> Deleted {
             result.with_low_watermark(deletion.log_start),
             Some(Unfinished {
                 partition,
+                count: deletion.count,
                 directory: deletion.directory,
                 for_metadata: deletion.for_metadata,
             }),

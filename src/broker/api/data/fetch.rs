@@ -37,6 +37,7 @@ use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::api::throttle::fetch::FetchQuota;
+use crate::doctor::causes::records::out_of_range;
 use klamm_base::ErrorCode;
 use klamm_base::config::topic::CompressionType;
 use klamm_replica::fetch::{self, FetchLimits, PartitionFetch};
@@ -45,6 +46,7 @@ use klamm_replica::fetch_session::{
     Circumstances, FetchPartition, FetchPlan, FetchTopic, PartitionResult,
 };
 use klamm_replica::isolation::Isolation;
+use klamm_replica::manager::HostedTopic;
 
 /// First version that may return zstd (KIP-110).
 const ZSTD_SINCE: i16 = 10;
@@ -262,9 +264,29 @@ impl Fetch {
                 || replicas.topic_by_id(wanted.topic.id),
                 |name| replicas.topic(name),
             ) {
-                Some(topic) => topic.metrics().fetch_failed(),
+                Some(topic) => {
+                    topic.metrics().fetch_failed();
+                    if let PartitionFetch::Failed(ErrorCode::OffsetOutOfRange) = fetch {
+                        self.report_offset(&topic, wanted);
+                    }
+                }
                 None => self.session.broker.metrics.topics.unknown().fetch_failed(),
             },
+        }
+    }
+
+    /// A consumer that gets this error from a follower asks the leader.
+    fn report_offset(&self, topic: &HostedTopic, wanted: &FetchPartition) {
+        if !self.session.is_tool()
+            && let Some(partition) = topic.partition(wanted.partition)
+            && let Some(log) = partition
+                .led_since()
+                .ok()
+                .and_then(|_| partition.readable())
+            && let Some(incident) =
+                out_of_range(topic.name(), wanted.partition, wanted.fetch_offset, log)
+        {
+            self.session.report(incident);
         }
     }
 

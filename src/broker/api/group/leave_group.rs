@@ -10,6 +10,7 @@ use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
+use crate::doctor::causes::groups::left;
 use klamm_base::ErrorCode;
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_base::metadata::access::AclResourceType::Group;
@@ -26,6 +27,13 @@ pub fn handle(cx: &Context, mut request: LeaveGroupRequest) -> Reply<LeaveGroupR
     request.members = deduplicate(request.members, |it| {
         (it.member_id.clone(), it.group_instance_id.clone())
     });
+    if let Some(incident) = request
+        .members
+        .iter()
+        .find_map(|it| left(it.reason.as_ref()?))
+    {
+        cx.session.report(incident.group(&request.group_id));
+    }
     let answer = cx.broker().groups.leave(request);
     Reply::later(async move { shape(answer.await, version) })
 }

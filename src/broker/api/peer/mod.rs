@@ -5,6 +5,7 @@ pub mod append_at;
 mod call;
 pub mod compare_nodes;
 pub mod copy_events;
+pub mod find_unread;
 pub mod forward;
 pub mod forward_http;
 pub mod hello;

@@ -13,6 +13,7 @@ use crate::delivery::acknowledgements::ranges;
 use crate::delivery::deliveries::not_held;
 use crate::delivery::partition::SharePartition;
 use crate::delivery::sessions::{CLOSE, MemberKey, ShareSession};
+use crate::doctor::causes::groups::refused_commit;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::config::ShareGroupConfig;
@@ -141,6 +142,9 @@ impl Answer {
             if let Err(error) = result {
                 (part.acknowledge_error_code, part.acknowledge_error_message) =
                     (error.code.code(), error.text());
+                if let Some(incident) = refused_commit(true, error.code) {
+                    self.session.report(incident.group(&self.member.group));
+                }
             }
         }
         if epoch == CLOSE {

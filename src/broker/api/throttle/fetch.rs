@@ -10,6 +10,8 @@ use crate::api::session::Context;
 use klamm_network::quota::FetchVerdict;
 use klamm_replica::fetch_session::INVALID_SESSION_ID;
 
+const QUOTA: &str = "consumer_byte_rate";
+
 /// The fetch quota for one request.
 pub struct FetchQuota {
     client: Option<Limited>,
@@ -44,6 +46,7 @@ impl FetchQuota {
         };
         let (session, now) = (&limited.session, limited.now());
         let pause = (session.broker.quotas).delivered(limited.client(), bytes, now);
+        limited.throttled(QUOTA, pause);
         let mut sessions = session.broker.shares.sessions.lock();
         sessions.pause(session.share_connection(), now + pause);
     }
@@ -77,7 +80,10 @@ impl FetchQuota {
     pub fn charge(&self, bytes: impl FnOnce() -> usize) -> Result<i32, FetchResponse> {
         let verdict = self.client.as_ref().map(|limited| {
             let quotas = &limited.session.broker.quotas;
-            quotas.fetched(limited.client(), bytes(), limited.now())
+            let verdict = quotas.fetched(limited.client(), bytes(), limited.now());
+            let (FetchVerdict::Send(pause) | FetchVerdict::Withhold(pause)) = verdict;
+            limited.throttled(QUOTA, pause);
+            verdict
         });
         match verdict.unwrap_or(FetchVerdict::Send(Duration::ZERO)) {
             FetchVerdict::Send(throttle) => Ok(in_millis(throttle)),

@@ -22,6 +22,7 @@ pub use response::ThrottleTime;
 
 use super::Served;
 use super::session::{Context, Session};
+use crate::doctor::causes::access::throttled;
 use klamm_base::time::Mono;
 use klamm_network::quota::Client;
 use klamm_protocol::ApiRequest;
@@ -63,6 +64,14 @@ impl Limited {
         pause
     }
 
+    /// Returns `pause`, which this quota has caused.
+    fn throttled(&self, quota: &str, pause: Duration) -> Duration {
+        if !pause.is_zero() {
+            self.session.report(throttled(quota, pause));
+        }
+        pause
+    }
+
     fn now(&self) -> Mono {
         self.session.broker.clock.mono()
     }
@@ -99,7 +108,10 @@ impl Charge {
         let began = client.now();
         let produced = if api_key == ProduceRequest::KEY {
             let quotas = &session.broker.quotas;
-            quotas.produced(client.client(), bytes, began)
+            client.throttled(
+                "producer_byte_rate",
+                quotas.produced(client.client(), bytes, began),
+            )
         } else {
             Duration::ZERO
         };
@@ -160,6 +172,7 @@ impl Charge {
 impl Measured {
     fn handled(&self) -> Duration {
         let quotas = &self.client.session.broker.quotas;
-        quotas.handled(self.client.client(), self.took, self.client.now())
+        let pause = quotas.handled(self.client.client(), self.took, self.client.now());
+        self.client.throttled("request_percentage", pause)
     }
 }

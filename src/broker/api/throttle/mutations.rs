@@ -94,7 +94,10 @@ impl Mutations {
         let returned = self.charged.iter().filter(is_failed).map(|(_, n)| n).sum();
         let quotas = &self.client.session.broker.quotas;
         quotas.not_mutated(self.client.client(), returned, self.client.now());
-        in_millis(self.throttle)
+        in_millis(
+            self.client
+                .throttled("controller_mutation_rate", self.throttle),
+        )
     }
 }
 

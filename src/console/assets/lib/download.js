@@ -3,7 +3,7 @@
 import { readMessages } from "./api.js";
 import { leftOut } from "./feed.js";
 import { utc } from "./format.js";
-import { isJson } from "./json.js";
+import { isJson, readable } from "./json.js";
 
 const PAGE = 1000;
 
@@ -28,39 +28,56 @@ const jsonLine = (topic, { partition, offset, timestamp, key, value, headers }) 
   `{"topic":"${topic}","partition":${partition},"offset":${offset},"timestamp":${timestamp},` +
   `${field("key", key)},${field("value", value)},"headers":${headersJson(headers)}}`;
 
-/** An apostrophe keeps spreadsheets from running a formula, and from rounding a long number. */
+/** What a spreadsheet reads as a number or a short date, and the numbers that it leaves as they are. */
+const NUMERIC = /^\s*(?:(?:\d[\d,]*(?:\.\d*)?|\.\d+)(?:e[-+]?\d+)?|\d\d?[-/]\d\d?)\s*$/i;
+const isKept = (text) => /^-?(0|[1-9]\d*)(\.\d*[1-9])?$/.test(text) && text.replace(/\D/g, "").length <= 15;
+
+/** An apostrophe keeps spreadsheets from running a formula, and from changing the digits of a number. */
 function cell(text) {
   if (text == null) return "";
-  const isRisky = /^(\s*[=+\-@＝＋－＠]|[\t\r\n']|\d{16,}$|0\d+$)/.test(text);
-  return `"${isRisky ? "'" : ""}${text.replaceAll('"', '""')}"`;
+  const isRisky = /^(\s*[=+\-@＝＋－＠]|[\t\r\n'])/.test(text) || (NUMERIC.test(text) && !isKept(text));
+  // Where the semicolon separates cells, the quotes do not hold, and a cell can begin in the middle of this one.
+  const guarded = text.replace(/[;\t\r\n](?=[ "]*[=+\-@＝＋－＠])(?! *-[\d.]+,?[\r\n])/g, "$&'");
+  return `"${isRisky ? "'" : ""}${guarded.replaceAll('"', '""')}"`;
 }
 
-function csvLine(topic, { partition, offset, timestamp, key, value, headers }) {
-  const text = (datum) => cell(datum && (datum.format === "hex" ? `0x${datum.text}` : datum.text));
-  return `${[cell(topic), partition, offset, utc(timestamp), text(key), text(value), cell(headersJson(headers))]}\r\n`;
+function datumCell(datum) {
+  if (!datum) return "";
+  if (datum.cut) throw new Error("a field is too large for a column; download without columns");
+  if (datum.format === "hex") return cell(`0x${datum.text}`);
+  if (!isJson(datum)) return cell(datum.text);
+  return isKept(datum.text) ? datum.text : cell(readable(datum.text));
+}
+
+/** As in the list, a key or value without any of the chosen fields is given whole. */
+const cells = (datum, fields = []) => (fields.some(Boolean) ? fields : [datum, ...fields.slice(1)]).map(datumCell);
+
+function csvLine(topic, { partition, offset, timestamp, key, value, headers, fields }) {
+  const data = [key, value].flatMap((datum, at) => cells(datum, fields?.[at]));
+  return `${[cell(topic), partition, offset, utc(timestamp), ...data, cell(headersJson(headers))]}\r\n`;
+}
+
+function csvStart([key, value]) {
+  const names = [key.length ? key.map((it) => cell(`key: ${it}`)) : "key", value.length ? value.map(cell) : "value"];
+  // Without the byte order mark, Excel does not read UTF-8.
+  return `\ufefftopic,partition,offset,timestamp,${names},headers\r\n`;
 }
 
 const FORMATS = {
-  json: { type: "application/json", start: "[\n", line: jsonLine, between: ",\n", end: "\n]\n" },
-  csv: {
-    type: "text/csv",
-    // Without the byte order mark, Excel does not read UTF-8.
-    start: "\ufefftopic,partition,offset,timestamp,key,value,headers\r\n",
-    line: csvLine,
-    between: "",
-    end: "",
-  },
+  json: { type: "application/json", start: () => "[\n", line: jsonLine, between: ",\n", end: "\n]\n" },
+  csv: { type: "text/csv", start: csvStart, line: csvLine, between: "", end: "" },
 };
 
 /** Saves all messages of a query, uncut. After an error it saves nothing. Returns the partitions that were offline. */
 export async function downloadMessages(topic, query, format, signal, onCount) {
   const { type, start, line, between, end } = FORMATS[format];
-  const parts = [start];
+  const columns = format === "csv" ? query.columns : undefined;
+  const parts = [start(columns)];
   const offline = new Set();
   let cursor = query.cursor;
   let count = 0;
   while (cursor?.length !== 0) {
-    const page = { ...query, cursor, columns: undefined, whole: true, limit: PAGE };
+    const page = { ...query, cursor, columns, whole: true, limit: PAGE };
     await readMessages(topic, page, signal, (answer) => {
       if (answer.ends) return leftOut(answer, cursor).forEach((it) => offline.add(it));
       // The browser can move a blob to its disk, but not a string.

@@ -26,6 +26,15 @@ export function tokens(text, { indent }) {
   return out;
 }
 
+/** Shows the letters that writers such as Python's escape. Quotes, backslashes and invisible characters stay escaped. */
+export const readable = (text) =>
+  text.replace(/\\ud[89ab][\da-f]{2}\\ud[c-f][\da-f]{2}|\\u[\da-f]{4}|\\./gi, (escape) => {
+    const character = escape.length > 2 || escape === "\\/" ? JSON.parse(`"${escape.toLowerCase()}"`) : "\\";
+    // A search knows no other escapes of ASCII.
+    if (character <= "~" && !"<>&/".includes(character)) return escape;
+    return /[\p{C}\p{Zl}\p{Zp}]/u.test(character) && !/\p{Join_Control}/u.test(character) ? escape : character;
+  });
+
 /** The position of the last name of a member that begins at or before `at`; 0 if there is none. */
 export function memberBefore(text, at) {
   const all = [...text.matchAll(TOKEN)];

@@ -23,6 +23,8 @@ function spellings(text) {
     unescaped(text),
     escaped(text, /[^\0-\x7f]/g),
     text.replaceAll("/", "\\/"),
+    escaped(text, /[^\0-\x7f]/g).replaceAll("/", "\\/"),
+    escaped(text, /[<>&]/g),
     usual,
     escaped(usual, /[<>&]/g),
     ascii.replaceAll("/", "\\/"),
@@ -52,6 +54,28 @@ export function textPattern(text) {
   });
   // With `\s+` at its start, a search takes quadratic time in a browser.
   return [...new Set(patterns)].map((it) => it.replace(/^\\s\+/, "\\s")).join("|");
+}
+
+/** Spells out the cases of the letters beyond ASCII, also of those that are escaped. */
+export const inAnyCase = (pattern) =>
+  pattern.replace(/\\\\u([\da-f]{4})|[^\0-\x7f]/g, (found, digits) => {
+    const letter = digits ? String.fromCharCode(parseInt(digits, 16)) : found;
+    const upper = letter.toUpperCase();
+    const cases = new Set(
+      [letter, upper, upper.toLowerCase(), upper === "Σ" ? "ς" : letter].filter((it) => it.length === 1),
+    );
+    if (cases.size === 1) return found;
+    return digits ? `\\\\u(${[...cases].map((it) => code(it, 4)).join("|")})` : `(${[...cases].join("|")})`;
+  });
+
+/** The numbers that a typed number or comparison may find. Undefined for other text. */
+export function numberPattern(text) {
+  const [, operator, whole, fraction = "", exponent] =
+    /^([<>]=?)?\s*(-?(?:0|[1-9]\d*))(?:\.(\d+))?(e[-+]?\d+)?$/i.exec(text) ?? [];
+  if (!whole) return undefined;
+  if (operator || exponent) return "[-+.eE\\d]+";
+  const digits = fraction.replace(/0+$/, "");
+  return `(${whole}${digits ? `\\.${digits}0*` : "(\\.0+)?"}|[-.\\d]+[eE][-+\\d]+)`;
 }
 
 /** Finds any of these texts. Undefined if there is none. */

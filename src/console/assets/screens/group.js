@@ -1,10 +1,10 @@
 // A group: its lag, its members, and its further tabs.
 
 import { api, path } from "../lib/api.js";
-import { count, duration, localTime, plural, sum, visible } from "../lib/format.js";
+import { count, duration, plural, sum, visible } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html, useState } from "../lib/html.js";
-import { lagHistory, lagText, recordLag, stillFor, stuckPartitions } from "../lib/lag.js";
+import { ageText, lagHistory, lagText, recordLag } from "../lib/lag.js";
 import { go, link } from "../lib/route.js";
 import { readOnly } from "../lib/session.js";
 import { klamm, onlyGroup } from "../lib/shell.js";
@@ -17,12 +17,13 @@ import { Meter, Table, numbers } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
 import { DeadLetters } from "./dead-letters.js";
 import { GroupState } from "./groups.js";
+import { Problems } from "./problems.js";
 import { Reset, Skip } from "./reset.js";
 
 const idOf = (it) => `${it.topic}:${it.partition}`;
 
 function Offsets({ group, reload }) {
-  const { name, offsets, type, at } = group;
+  const { name, offsets, type } = group;
   const [skipped, setSkipped] = useState();
   if (!offsets.length)
     return html`<${Empty} icon="groups" title="No offsets">The group has committed none in the topics that you may describe.<//>`;
@@ -33,8 +34,9 @@ function Offsets({ group, reload }) {
       from: "offset",
       offset: it.current_offset ?? it.log_start_offset ?? 0,
     });
-  const waiting = new Set(group.waiting.map(idOf));
-  const stuck = new Map(stuckPartitions(group).map((it) => [idOf(it), it]));
+  const waiting = new Map(group.waiting.map((it) => [idOf(it), it]));
+  const stuck = (it) => waiting.get(idOf(it))?.stuck_ms;
+  const age = (it) => waiting.get(idOf(it))?.oldest_unread;
   const resetLink = ({ topic, partition }) =>
     link([type === "share" ? "queues" : "groups", name, "reset"], { topic, partition });
   const isUnread = (it) => it.current_offset == null && it.log_end_offset > it.log_start_offset;
@@ -49,7 +51,7 @@ function Offsets({ group, reload }) {
       main: true,
       by: (it) => it.topic,
       cell: (it) => html`<a href=${href(it)} title="Show the unread messages">${it.topic}</a>
-        ${stuck.has(idOf(it)) && html`<${Badge} tone="warn">stuck for ${duration(at - stuck.get(idOf(it)).still_since)}<//>`}`,
+        ${stuck(it) && html`<${Badge} tone="warn">stuck for ${duration(stuck(it))}<//>`}`,
     },
     numbers("Partition", (it) => it.partition),
     type !== "share" && {
@@ -59,6 +61,7 @@ function Offsets({ group, reload }) {
     },
     numbers(type === "share" ? "Start offset" : "Committed", (it) => it.current_offset, count, { extra: true }),
     numbers("End offset", (it) => it.log_end_offset, count, { extra: true }),
+    numbers("Oldest unread", (it) => age(it)?.ms, duration, { extra: true, cell: (it) => ageText(age(it)) }),
     numbers("Lag", (it) => it.lag, count, {
       cell: (it) =>
         it.log_end_offset == null
@@ -75,9 +78,9 @@ function Offsets({ group, reload }) {
 }
 
 function Lag({ group, error, reload }) {
-  const { name, at, lag, oldest_unread, still_since } = group;
+  const { name, lag, oldest_unread } = group;
   const offline = sum(Object.values(group.offline));
-  const stuck = stuckPartitions(group).length;
+  const stuck = Object.keys(group.stuck_ms).length;
   const figures = [
     [
       "Lag",
@@ -85,26 +88,13 @@ function Lag({ group, error, reload }) {
       stuck > 0 && "warn",
       offline > 0 && `without ${plural(offline, "offline partition")}`,
     ],
-    ["Oldest unread message", oldest_unread ? `${duration(at - oldest_unread)} old` : "–"],
+    ["Oldest unread message", ageText(oldest_unread)],
     ["Members", count(group.member_count)],
     ["Topics", count(Object.keys(group.topics).length)],
   ];
   return html`<${Content} command=${klamm("group describe", [onlyGroup(name)])}>
     <${Failure} error=${error} />
-    ${
-      stillFor(group) > 0 &&
-      html`<${Notice} tone="warn">
-      <b>This group is stuck.</b> Its offsets have not moved since ${localTime(still_since).slice(0, 19)} or earlier.
-      ${group.member_count ? " Its members may be stuck at the first unread messages." : " It has no members."}
-    <//>`
-    }
-    ${
-      !stillFor(group) &&
-      stuck > 0 &&
-      html`<${Notice} tone="warn">
-      <b>This group is stuck in ${plural(stuck, "partition")}.</b> A consumer may fail at the first unread message there.
-    <//>`
-    }
+    <${Problems} group=${name} />
     <${Figures} items=${figures} />
     <${Offsets} group=${group} reload=${reload} />
     ${
@@ -180,7 +170,7 @@ export function Group({ section, name, tab = "", query }) {
   const facts =
     group &&
     html`<${GroupState} state=${group.state} /><span>${isShare ? "" : [`${group.type} protocol`, group.assignor].filter(Boolean).join(" · ")}</span>`;
-  return html`<${Page} title=${name} parent=${[link([section]), isShare ? "Share groups" : "Consumer groups"]} facts=${facts} tabs=${tabs}
+  return html`<${Page} title=${name} parent=${[link([isShare ? "queues" : "groups"]), isShare ? "Share groups" : "Consumer groups"]} facts=${facts} tabs=${tabs}
     actions=${group && html`<${Delete} group=${group} section=${section} />`}>
     ${group ? html`<${screen} group=${group} query=${query} error=${loaded.error} reload=${loaded.reload} />` : html`<${Content}><${Loaded} from=${loaded} /><//>`}
   <//>`;

@@ -4,7 +4,7 @@ import { api, inPortions } from "../lib/api.js";
 import { count, duration, matcher, sum, visible, words } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html, useRef, useState } from "../lib/html.js";
-import { lagText, recordLag, stillFor, stuckPartitions } from "../lib/lag.js";
+import { ageText, lagText, recordLag } from "../lib/lag.js";
 import { link } from "../lib/route.js";
 import { filtered, klamm } from "../lib/shell.js";
 import { FilterBox } from "../ui/controls.js";
@@ -34,7 +34,9 @@ function List({ groups, topic }) {
   const [view, setView] = useState("[]");
   const { known, data, error } = useLags(topic || view === "all" ? groups.map((it) => it.name) : JSON.parse(view));
   const onView = (rows, sorted) =>
-    setView(["Members", "Lag"].includes(sorted) ? "all" : JSON.stringify(rows.map((it) => it.name).sort()));
+    setView(
+      ["Members", "Lag", "Oldest unread"].includes(sorted) ? "all" : JSON.stringify(rows.map((it) => it.name).sort()),
+    );
   const rows = groups
     .map((it) => ({ ...it, ...known.get(it.name) }))
     .filter((it) => !topic || Object.hasOwn(it.topics ?? {}, topic));
@@ -44,13 +46,15 @@ function List({ groups, topic }) {
       : html`<${Loading} />`;
   }
   const href = (it) => link([it.type === "share" ? "queues" : "groups", it.name]);
+  const ofTopics = (values = {}) =>
+    Object.keys(values).flatMap((name) => (!topic || name === topic ? values[name] : []));
+  const stuck = (it) => Math.max(0, ...ofTopics(it.stuck_ms));
   const name = (it) => html`<a href=${href(it)}>${visible(it.name)}</a>
     ${topic && it.type === "share" && html`<${Badge}>share group<//>`}
-    ${stillFor(it) > 0 && html`<${Badge} tone="warn">stuck for ${duration(stillFor(it))}<//>`}
-    ${!stillFor(it) && stuckPartitions(it).some((row) => !topic || row.topic === topic) && html`<${Badge} tone="warn">stuck partition<//>`}`;
+    ${stuck(it) > 0 && html`<${Badge} tone="warn">stuck for ${duration(stuck(it))}<//>`}`;
   const lag = (it) => (topic ? it.topics[topic] : it.lag);
-  const offline = (it) =>
-    sum(Object.entries(it.offline ?? {}).map(([name, all]) => (!topic || name === topic ? all : 0)));
+  const age = (it) => (topic ? it.ages[topic] : it.oldest_unread);
+  const offline = (it) => sum(ofTopics(it.offline));
   const columns = [
     { title: "Group", main: true, by: (it) => it.name, cell: name },
     { title: "State", by: (it) => it.state, cell: GroupState },
@@ -60,6 +64,7 @@ function List({ groups, topic }) {
       cell: (it) => html`<span class="clipped muted">${Object.keys(it.topics ?? {}).join(", ")}</span>`,
     },
     numbers("Members", (it) => it.member_count, count, { extra: true }),
+    numbers("Oldest unread", (it) => age(it)?.ms, duration, { extra: true, cell: (it) => ageText(age(it)) }),
     numbers("Lag", lag, count, { cell: (it) => lagText(lag(it), offline(it)) }),
   ];
   return html`<${Failure} error=${error} /><${Card}><${Table} label="Groups" columns=${columns} rows=${rows} href=${href} onView=${onView} /><//>`;

@@ -5,7 +5,7 @@
 import { session } from "../lib/api.js";
 import { namesIn } from "../lib/fields.js";
 import { utc } from "../lib/format.js";
-import { textPattern, unescaped } from "../lib/pattern.js";
+import { inAnyCase, numberPattern, textPattern, unescaped } from "../lib/pattern.js";
 import { klamm } from "../lib/shell.js";
 import { searchesOf } from "./message-query.js";
 
@@ -18,7 +18,7 @@ function byText(text, { messages }) {
   const pattern = textPattern(text);
   const isDigits = /^(0x)?(\s*[\da-f]{2})+\s*$/i.test(text);
   return {
-    grep: `(?i-u)${pattern}`,
+    grep: `(?i-u)${inAnyCase(pattern)}`,
     differences: [
       messages.some((it) => it.headers.length) && "does not search headers",
       isDigits && messages.flatMap(dataOf).some((it) => it.format === "hex") && "does not search hexadecimal digits",
@@ -42,9 +42,13 @@ function byKey(typed, { messages }) {
 function byField([path, value]) {
   const name = namesIn(path)?.at(-1);
   const group = (text) => textPattern(text).replace(/.*\|.*/s, "($&)");
+  const wanted = numberPattern(value) ?? group(value);
   return {
-    grep: name ? `(?s-u)"${group(name)}"\\s*:\\s*(\\[.*)?"?${group(value)}"?\\s*[,}\\]]` : `(?-u)${textPattern(value)}`,
-    differences: ["cannot follow a path, so it also finds this value in other places"],
+    grep: name ? `(?s-u)"${group(name)}"\\s*:\\s*(\\[.*)?"?${wanted}"?\\s*[,}\\]]` : `(?-u)${wanted}`,
+    differences: [
+      "cannot follow a path, so it also finds this value in other places",
+      numberPattern(value) && /[<>e]/i.test(value) && "finds any number",
+    ],
   };
 }
 
@@ -104,8 +108,7 @@ export function commandFor(topic, feed, offline, isLive) {
   const list = { messages, partitions, isLive, isComplete: !feed.cursor.length };
   const { differences: ofSelection, ...selected } = selection(searchesOf(query), list);
   const { differences: ofPosition, ...placed } = position(query, list);
-  // With a key and no partitions, the command reads only the one that Java's producer chooses.
-  const namesPartitions = partitions.length < topic.partitions.length || (selected.key && partitions.length > 1);
+  const namesPartitions = partitions.length < topic.partitions.length;
   // A search compares decoded text, also in the messages that it has not reached yet.
   const mayHaveSchemas =
     Boolean(selected.grep || selected.key) &&

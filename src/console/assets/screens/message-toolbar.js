@@ -20,7 +20,12 @@ const STARTS = [
   ["offset", "From an offset"],
   ["time", "From a time"],
 ];
-const PROMPTS = { "": "Find in keys, values and headers", key: "The whole key", field: "equals", header: "equals" };
+const PROMPTS = {
+  "": "Find in keys, values and headers",
+  key: "The whole key",
+  field: "equals, or > 100",
+  header: "equals",
+};
 
 export function toggleLive(view) {
   setQuery(view.live ? { live: "" } : { live: "1", from: "", offset: "", until: "" });

@@ -4,7 +4,7 @@ import { api, path } from "../lib/api.js";
 import { count, localTime, size, utc, visible } from "../lib/format.js";
 import { useKeys, useLoad } from "../lib/hooks.js";
 import { html, useState } from "../lib/html.js";
-import { isJson } from "../lib/json.js";
+import { isJson, readable } from "../lib/json.js";
 import { link, messageLink } from "../lib/route.js";
 import { readOnly } from "../lib/session.js";
 import { Datum, Preview } from "../ui/code.js";
@@ -96,7 +96,7 @@ function Body({ topic, message, view, found }) {
       html`<section>
       <header><h3>${message.cut ? `The first ${count(headers.length)} headers` : "Headers"}</h3></header>
       <dl class="pairs code">
-        ${headers.map(([name, datum]) => html`<dt>${visible(name)}</dt><dd>${datum?.text ? visible(datum.format === "hex" ? `0x${datum.text}` : datum.text) : html`<${Preview} datum=${datum} />`}</dd>`)}
+        ${headers.map(([name, datum]) => html`<dt>${visible(name)}</dt><dd>${datum?.text ? visible(datum.format === "hex" ? `0x${datum.text}` : isJson(datum) ? readable(datum.text) : datum.text) : html`<${Preview} datum=${datum} />`}</dd>`)}
       </dl>
     </section>`
     }`;

@@ -11,7 +11,7 @@ import { Ask } from "../ui/dialog.js";
 import { Card, Content, Page } from "../ui/page.js";
 import { Empty, Failure } from "../ui/states.js";
 import { toast } from "../ui/toast.js";
-import { COMMON, Setting, UnitQuestions, lacksUnit } from "./settings.js";
+import { COMMON, Setting, UnitQuestions, withoutUnit } from "./settings.js";
 
 function Form({ query }) {
   const { values, bind } = useForm({ name: query.name ?? "" });
@@ -47,7 +47,8 @@ function Form({ query }) {
     config: settings.map((pair) => pair.join("=")),
   };
   const command = klamm("topic create", [name || "NAME"], options);
-  const isUnclear = settings.some(lacksUnit);
+  const unclear = withoutUnit(settings, defaults.settings);
+  const isUnclear = unclear.length > 0;
   return html`
     <${Content} narrow command=${command}>
       <form class="stack" onSubmit=${submitting(() => (isUnclear ? setAsking(true) : run(create)))}>
@@ -75,7 +76,7 @@ function Form({ query }) {
       isAsking &&
       html`<${Ask} title="Create topic ${name}?" verb="Create topic" disabled=${isUnclear} command=${command} action=${create} onClose=${() => setAsking(false)}>
       <ul class="findings">${settings.map(([key, value]) => html`<li><code>${key}</code>: <b>${value}</b></li>`)}</ul>
-      <${UnitQuestions} pairs=${settings} onAnswer=${(key, value) => chosen.set({ [key]: value })} />
+      <${UnitQuestions} pairs=${unclear} onAnswer=${(key, value) => chosen.set({ [key]: value })} />
     <//>`
     }`;
 }

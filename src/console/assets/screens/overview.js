@@ -11,12 +11,9 @@ import { Card, Content, Figures, Page } from "../ui/page.js";
 import { Badge, Empty, Failure, Loading, Notice, State } from "../ui/states.js";
 import { Meter, Table, numbers } from "../ui/table.js";
 import { Throughput } from "../ui/throughput.js";
-import { Attention } from "./attention.js";
+import { Problems, withCode } from "./problems.js";
 
 const TONES = { ok: "good", behind: "warn", down: "bad", unreachable: "bad" };
-
-/** The status puts commands between backticks. */
-const withCode = (text) => text.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : part));
 
 const findings = (all) => html`<ul class="findings">
   ${all.map((it) => html`<li>${withCode(sentence(it.message))}${it.advice && html`<p class="muted">${withCode(it.advice)}</p>`}</li>`)}
@@ -125,7 +122,7 @@ export function Overview() {
       }
       ${!data && !error && html`<${Loading} />`}
       ${data && html`<${Health} ...${data} /><${Figures} items=${figures(data)} />`}
-      <${Attention} />
+      <${Problems} />
       ${data?.status.warnings.length > 0 && html`<${Card} title="Warnings" padded>${findings(data.status.warnings)}<//>`}
       ${(data || error) && (data?.counts.topics === 0 ? start : html`<${Throughput} />`)}
       ${data && html`<${Nodes} ...${data} /><${Disks} ...${data} />`}

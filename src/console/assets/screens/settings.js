@@ -1,7 +1,7 @@
 // The settings of a topic, with their defaults and meanings.
 
 import { api, path } from "../lib/api.js";
-import { count, matcher, plural } from "../lib/format.js";
+import { count, matcher, plural, sentence, sum } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { classes, html, useState } from "../lib/html.js";
 import { go } from "../lib/route.js";
@@ -9,46 +9,37 @@ import { klamm } from "../lib/shell.js";
 import { Button, FilterBox, Input } from "../ui/controls.js";
 import { Ask, Opener } from "../ui/dialog.js";
 import { Card, Content } from "../ui/page.js";
-import { Badge, Loaded, Notice } from "../ui/states.js";
+import { Badge, Failure, Loaded, Notice } from "../ui/states.js";
 import { toast } from "../ui/toast.js";
 import { EmptyTopic } from "./empty-topic.js";
 
-/** The keys that people change most often. They also decide which messages are deleted. */
+/** The keys that people change most often. */
 export const COMMON = ["cleanup.policy", "retention.ms", "retention.bytes"];
 
-const TIME = {
-  below: 3_600_000,
-  units: [
-    ["d", "day"],
-    ["h", "hour"],
-    ["s", "second"],
-    ["ms", "millisecond"],
-  ],
-};
-const SIZE = {
-  below: 1 << 20,
-  units: [
-    ["GiB", "gibibyte"],
-    ["MiB", "mebibyte"],
-    ["B", "byte"],
-  ],
-};
-/** Keys with which a forgotten unit deletes messages. The last unit is that of a plain number. */
-const RISKY = new Map([
-  ["retention.ms", TIME],
-  ["delete.retention.ms", TIME],
-  ["segment.ms", TIME],
-  ["retention.bytes", SIZE],
-]);
+/** The last unit is that of a plain number. */
+const TIME = [
+  ["d", "day"],
+  ["h", "hour"],
+  ["s", "second"],
+  ["ms", "millisecond"],
+];
+const SIZE = [
+  ["GiB", "gibibyte"],
+  ["MiB", "mebibyte"],
+  ["B", "byte"],
+];
 
-/** Whether a value is a plain number that is too small to be likely. */
-export const lacksUnit = ([name, value]) => /^\+?\d+$/.test(value) && value > 0 && value < RISKY.get(name)?.below;
+/** The pairs whose value is a plain number that is too small to be likely. */
+export function withoutUnit(pairs, settings) {
+  const least = (name) => settings.find((it) => it.name === name)?.least_without_unit;
+  return pairs.filter(([name, value]) => /^\+?\d+$/.test(value) && value > 0 && value < least(name));
+}
 
 /** Asks for the unit of each such value. `onAnswer` gets the key, and the value with a unit. */
 export function UnitQuestions({ pairs, onAnswer }) {
-  return pairs.filter(lacksUnit).map(([name, value]) => {
+  return pairs.map(([name, value]) => {
     const number = Number(value);
-    const { units } = RISKY.get(name);
+    const units = name.endsWith(".bytes") ? SIZE : TIME;
     return html`<${Notice} key=${name} tone="warn">
       <b>Do you mean ${count(number)} ${units.at(-1)[0]}?</b> Without a unit, <code>${name}</code> is in ${units.at(-1)[1]}s.
       <div class="toolbar">
@@ -82,20 +73,22 @@ function Save({ topic, settings, changes, onChange, onSaved, onClose }) {
     config: pairs.filter(([, value]) => value).map((pair) => pair.join("=")),
     "delete-config": pairs.filter(([, value]) => !value).map(([name]) => name),
   });
+  const body = Object.fromEntries(pairs.map(([name, value]) => [name, value || null]));
+  const preview = useLoad((signal) => api(path`topics/${topic}/settings-preview`, { body, signal }), [body]);
+  const warning = preview.data?.warning;
+  const unclear = withoutUnit(pairs, settings);
   async function action() {
-    await api(path`topics/${topic}/settings`, {
-      method: "PUT",
-      body: Object.fromEntries(pairs.map(([name, value]) => [name, value || null])),
-    });
+    await api(path`topics/${topic}/settings`, { method: "PUT", body });
     toast(`Changed ${plural(pairs.length, "setting")}`);
     onSaved();
   }
   const line = (it) =>
     html`<li><code>${it.name}</code>: ${it.value ?? it.default} → <b>${changes[it.name] || `${it.default} (default)`}</b></li>`;
-  return html`<${Ask} title="Change ${plural(pairs.length, "setting")}?" verb="Change" disabled=${pairs.some(lacksUnit)} command=${command} action=${action} onClose=${onClose}>
+  return html`<${Ask} title="Change ${plural(pairs.length, "setting")}?" verb="Change" danger=${Boolean(warning)} disabled=${unclear.length > 0 || !preview.data} command=${command} action=${action} onClose=${onClose}>
     <ul class="findings">${settings.filter((it) => it.name in changes).map(line)}</ul>
-    <${UnitQuestions} pairs=${pairs} onAnswer=${onChange} />
-    ${COMMON.some((name) => name in changes) && html`<${Notice} tone="warn">A shorter retention, or another cleanup policy, deletes messages for good.<//>`}
+    <${UnitQuestions} pairs=${unclear} onAnswer=${onChange} />
+    <${Failure} error=${preview.error} retry=${preview.reload} />
+    ${warning && html`<${Notice} tone="warn"><b>${sentence(warning)}.</b><//>`}
   <//>`;
 }
 
@@ -105,11 +98,14 @@ function Delete({ topic }) {
     toast(`Deleted topic ${topic.name}`);
     go("#/topics");
   }
+  const online = topic.partitions.filter((it) => it.end != null);
+  const messages = plural(sum(online.map((it) => it.end - it.start)), "message");
+  const offline = online.length < topic.partitions.length ? ", and those of its offline partitions" : "";
   const dialog = (
     close,
   ) => html`<${Ask} title="Delete topic ${topic.name}?" verb="Delete topic" danger typed=${topic.name}
     command=${klamm("topic delete", [topic.name])} action=${action} onClose=${close}>
-    <p>All its messages are deleted. They cannot be restored.</p>
+    <p>All its messages are deleted: <b>${messages}</b> now${offline}. They cannot be restored.</p>
   <//>`;
   return html`<${Opener} changes kind="risky" icon="trash" dialog=${dialog}>Delete topic<//>`;
 }

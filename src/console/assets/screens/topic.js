@@ -13,6 +13,7 @@ import { Loaded, State } from "../ui/states.js";
 import { GroupList } from "./groups.js";
 import { Messages } from "./messages.js";
 import { Partitions } from "./partitions.js";
+import { Problems } from "./problems.js";
 import { Produce } from "./produce.js";
 import { Settings } from "./settings.js";
 
@@ -69,6 +70,7 @@ export function Topic({ name, tab = "", query }) {
   const screen = tab === "produce" ? Produce : (TABS.get(tab)?.[1] ?? Messages);
   return html`<${Page} title=${name} parent=${["#/topics", "Topics"]} facts=${shown} tabs=${tabs}
     actions=${mayProduce && html`<${Button} kind="primary" icon="send" href=${address("produce")}>Produce<//>`}>
+    ${topic && html`<${Problems} topic=${name} first=${2} />`}
     ${topic ? html`<${screen} topic=${topic} query=${query} reload=${loaded.reload} />` : html`<${Content}><${Loaded} from=${loaded} /><//>`}
   <//>`;
 }

@@ -2,7 +2,7 @@
 
 import { visible } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { isJson, memberBefore, tokens } from "../lib/json.js";
+import { isJson, memberBefore, readable, tokens } from "../lib/json.js";
 
 /** Longer texts get no colours, which would take an element for each word. */
 const COLOURED = 60_000;
@@ -38,7 +38,7 @@ function marked(part, spans, start = 0) {
 const plain = (text, found) => marked(text, matches(text, found));
 
 export function Json({ text, indent, found }) {
-  const all = tokens(text, { indent });
+  const all = tokens(readable(text), { indent });
   const shown = all.map(([, token]) => token).join("");
   if (text.length > COLOURED) return plain(shown, found);
   const spans = matches(shown, found);
@@ -73,8 +73,9 @@ export function Preview({ datum, found }) {
   if (!datum.text) return html`<span class="absent">empty</span>`;
   if (datum.format === "hex")
     return html`<span class="muted">${datum.text.slice(0, PREVIEW).replace(/..(?!$)/g, "$& ")}</span>`;
-  const start = startNear(found ? datum.text.search(found) : 0, datum);
-  const text = datum.text.slice(start, start + PREVIEW);
+  const shown = isJson(datum) ? { ...datum, text: readable(datum.text) } : datum;
+  const start = startNear(found ? shown.text.search(found) : 0, shown);
+  const text = shown.text.slice(start, start + PREVIEW);
   return [start > 0 && "… ", isJson(datum) ? html`<${Json} text=${text} found=${found} />` : plain(text, found)];
 }
 

@@ -65,9 +65,14 @@ impl Member {
         self.instance_id.is_some()
     }
 
+    /// Whether a request of the member waits for the other members.
+    pub fn is_waiting(&self) -> bool {
+        self.awaiting_join.is_some() || self.awaiting_sync.is_some()
+    }
+
     /// A waiting request proves that the member is alive, except for a new member.
     pub fn has_satisfied_heartbeat(&self) -> bool {
-        !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
+        !self.is_new && self.is_waiting()
     }
 
     /// The member's metadata for a protocol; empty if it does not support it.

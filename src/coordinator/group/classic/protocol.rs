@@ -77,6 +77,16 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
+    /// Whether the members are threads of Kafka Streams.
+    pub fn is_of_streams(&self) -> bool {
+        self.protocol_name.as_deref() == Some("stream")
+    }
+
+    /// Empty if they are unknown.
+    pub fn subscribed_topics(&self) -> impl Iterator<Item = &StrBytes> {
+        self.subscribed_topics.iter().flatten()
+    }
+
     pub fn knows_subscriptions(&self) -> bool {
         self.subscribed_topics.is_some()
     }

@@ -226,8 +226,7 @@ impl ClassicGroup {
             group: self.id.clone(),
             member: id.clone(),
         };
-        step.timers
-            .schedule(timer, step.at.now + millis(timeout_ms));
+        step.timers.renew(timer, step.at.now, millis(timeout_ms));
     }
 
     /// A session expired, or a pending member did not join in time.

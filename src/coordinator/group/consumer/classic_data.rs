@@ -52,6 +52,16 @@ pub fn read_assignment(bytes: &[u8], metadata: &MetadataImage) -> Option<BTreeSe
     (reader.i32()? <= 0).then_some(partitions)
 }
 
+/// The partitions of an assignment with any user data. `None` if it is malformed.
+pub fn assigned_partitions(bytes: &[u8], metadata: &MetadataImage) -> Option<BTreeSet<Partition>> {
+    if bytes.is_empty() {
+        return Some(BTreeSet::new());
+    }
+    let mut reader = Reader::new(bytes);
+    reader.i16()?;
+    read_partitions(&mut reader, metadata)
+}
+
 /// Leaves out deleted topics.
 fn read_partitions(
     reader: &mut Reader<'_>,

@@ -127,6 +127,12 @@ impl ConsumerGroup {
                 .any(|regex| regex.topics.contains(topic))
     }
 
+    /// With repetitions.
+    pub fn subscribed_topics(&self) -> impl Iterator<Item = &StrBytes> {
+        let named = self.members.values().flat_map(|it| &it.subscription.topics);
+        named.chain(self.regexes.values().flat_map(|it| &it.topics))
+    }
+
     pub fn listed(&self) -> ListedGroup {
         ListedGroup::default()
             .with_group_id(self.id.clone().into())

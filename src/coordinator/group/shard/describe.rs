@@ -1,4 +1,4 @@
-//! DescribeGroups, ListGroups, and group metrics. Pure.
+//! DescribeGroups and ListGroups. Pure.
 
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -9,7 +9,6 @@ use super::group::Group;
 use crate::group::classic::State;
 use crate::group::request::GroupFilter;
 use klamm_base::ErrorCode;
-use klamm_base::metrics::groups::{CommittedOffset, GroupGauges, GroupState, TopicOffsets};
 
 /// From this version on, an unknown group is an error with a message (KIP-1043). Earlier versions
 /// report the state "Dead".
@@ -70,42 +69,5 @@ impl GroupShard {
             Group::Streams(group) => group.listed(group.state()),
         });
         groups.filter(|group| filter.admits(group)).collect()
-    }
-
-    /// The state of all groups. The readable offsets are unknown here.
-    pub(super) fn gauges(&self) -> Vec<GroupGauges> {
-        let of_group = |(id, group): (&StrBytes, &Group)| {
-            let offsets = self.offsets.committed().group(id).into_iter().flatten();
-            let topics = offsets.map(|(topic, partitions)| TopicOffsets {
-                topic: topic.as_str().into(),
-                partitions: partitions
-                    .iter()
-                    .map(|(&partition, committed)| CommittedOffset {
-                        partition,
-                        offset: committed.value.offset,
-                        readable: None,
-                    })
-                    .collect(),
-            });
-            let (state, members) = match group {
-                Group::Classic(group) => (group.state().name(), group.members().len()),
-                Group::Consumer(group) => (group.state().name(), group.members().len()),
-                Group::Share(group) => (group.state(), group.members.len()),
-                Group::Streams(group) => (group.state(), group.members.len()),
-            };
-            let state = match state {
-                "Empty" => GroupState::Empty,
-                "Stable" => GroupState::Stable,
-                "CompletingRebalance" | "Reconciling" => GroupState::CompletingRebalance,
-                _ => GroupState::PreparingRebalance,
-            };
-            GroupGauges {
-                group: id.as_str().into(),
-                state,
-                members,
-                topics: topics.collect(),
-            }
-        };
-        self.groups.iter().map(of_group).collect()
     }
 }

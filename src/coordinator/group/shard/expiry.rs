@@ -28,7 +28,7 @@ use klamm_base::ids::{NO_TIMESTAMP, TimestampMs};
 
 /// Prefixes of the groups in which `klamm share redrive` and `klamm topic copy` store their progress.
 /// Earlier releases committed it without a retention of its own (decision 0026).
-const PROGRESS_GROUPS: [&str; 2] = ["klamm-redrive-", "klamm-copy-to-"];
+pub(super) const PROGRESS_GROUPS: [&str; 2] = ["klamm-redrive-", "klamm-copy-to-"];
 
 /// When the retention of a group's offsets starts.
 enum RetentionFrom {

@@ -1,8 +1,11 @@
 //! A group of any kind, as a shard holds it. Pure.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::protocol::StrBytes;
 
 use crate::group::classic::{ClassicGroup, State};
+use crate::group::client::Named;
 use crate::group::consumer::ConsumerGroup;
 use crate::group::record::Record;
 use crate::group::record::share::Share;
@@ -10,6 +13,7 @@ use crate::group::record::streams::Streams;
 use crate::group::share::group::ShareGroup;
 use crate::group::stored::{Kind, StoredGroup};
 use crate::group::streams::group::StreamsGroup;
+use crate::group::streams::topology::inputs;
 
 /// A group of any protocol.
 #[derive(Clone, Debug)]
@@ -28,6 +32,64 @@ impl Group {
             Group::Consumer(group) => group.members().len() == 0,
             Group::Share(group) => group.members.is_empty(),
             Group::Streams(group) => group.members.is_empty(),
+        }
+    }
+
+    pub fn state_name(&self) -> &'static str {
+        match self {
+            Group::Classic(group) => group.state().name(),
+            Group::Consumer(group) => group.state().name(),
+            Group::Share(group) => group.state(),
+            Group::Streams(group) => group.state(),
+        }
+    }
+
+    /// Whether its members read topics, or its last ones did.
+    pub fn has_consumers(&self) -> bool {
+        !matches!(self, Group::Classic(group) if !group.uses_consumer_protocol())
+    }
+
+    pub fn members(&self) -> Box<dyn ExactSizeIterator<Item = Named<'_>> + '_> {
+        let named = |id, client_id, host| Named {
+            id,
+            client_id,
+            host,
+        };
+        match self {
+            Group::Classic(group) => Box::new(
+                group
+                    .members()
+                    .map(move |it| named(&it.id, &it.client_id, &it.client_host)),
+            ),
+            Group::Consumer(group) => Box::new(group.members().map(move |(id, member)| {
+                named(
+                    id,
+                    &member.subscription.client_id,
+                    &member.subscription.client_host,
+                )
+            })),
+            Group::Share(group) => Box::new(group.members.iter().map(move |(id, member)| {
+                named(id, &member.metadata.client_id, &member.metadata.client_host)
+            })),
+            Group::Streams(group) => Box::new(group.members.iter().map(move |(id, member)| {
+                named(id, &member.metadata.client_id, &member.metadata.client_host)
+            })),
+        }
+    }
+
+    /// Empty without members, and if their subscriptions are unknown.
+    pub fn subscribed_topics(&self) -> BTreeSet<&StrBytes> {
+        match self {
+            _ if self.is_empty() => BTreeSet::new(),
+            Group::Classic(group) => group.subscribed_topics().collect(),
+            Group::Consumer(group) => group.subscribed_topics().collect(),
+            Group::Share(group) => {
+                let members = group.members.values();
+                members
+                    .flat_map(|it| &it.metadata.subscribed_topic_names)
+                    .collect()
+            }
+            Group::Streams(group) => group.topics.subtopologies.iter().flat_map(inputs).collect(),
         }
     }
 

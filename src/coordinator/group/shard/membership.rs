@@ -50,6 +50,7 @@ impl GroupShard {
             records = empty.tombstones(&group_id);
         }
         self.create_classic(at, &group_id);
+        self.churn.note_request(&group_id);
         let decided = self.with_classic(at, &group_id, |group, step| {
             step.records.append(&mut records);
             if is_downgraded {
@@ -130,6 +131,7 @@ impl GroupShard {
         id: RequestId,
         request: &LeaveGroupRequest,
     ) -> Effects<Self> {
+        self.churn.note_request(&request.group_id);
         let decided = self.with_classic(at, &request.group_id.0, |group, step| {
             group.leave(step, request)
         });

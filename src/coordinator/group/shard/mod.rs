@@ -7,14 +7,17 @@
 //! restore it. Invariant: durable state changes only by replay. Classic groups change their live
 //! state when they decide, and replay only stores the record.
 
+mod assignments;
 mod classic_members;
 pub mod commit;
 mod consumer;
 mod delete;
 pub mod describe;
 mod expiry;
+mod facts;
 pub mod fetch;
 pub mod group;
+mod late_members;
 mod membership;
 mod rebalances;
 mod resets;
@@ -24,13 +27,14 @@ mod share;
 mod stored;
 mod streams;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 
 use self::group::Group;
+use super::churn::Churn;
 use super::classic::ClassicGroup;
 use super::classic::step::{Reply, Step};
 use super::config::GroupConfig;
@@ -97,6 +101,10 @@ pub struct GroupShard {
     expiry_clock: ExpiryClock,
     /// The events of the current decision.
     events: Vec<Event>,
+    /// Of the groups whose members have changed lately.
+    churn: Churn,
+    /// The groups whose last commit from outside came from a tool, and not from a consumer.
+    set_by_tool: BTreeSet<StrBytes>,
 }
 
 impl GroupShard {
@@ -108,6 +116,8 @@ impl GroupShard {
             timers: Timers::default(),
             expiry_clock: ExpiryClock::default(),
             events: Vec::new(),
+            churn: Churn::default(),
+            set_by_tool: BTreeSet::new(),
         }
     }
 
@@ -193,6 +203,8 @@ impl GroupShard {
 
     fn remove_group(&mut self, id: &StrBytes) {
         self.groups.remove(id);
+        self.churn.forget(id);
+        self.set_by_tool.remove(id);
         self.timers.cancel(&Timer::Join(id.clone()));
         self.timers.cancel(&Timer::Sync(id.clone()));
     }
@@ -294,11 +306,12 @@ impl Shard for GroupShard {
                 | GroupRequest::ShareGroup(_)
                 | GroupRequest::StreamsGroup(_)
                 | GroupRequest::List(_)
-                | GroupRequest::Gauges
+                | GroupRequest::Facts(_)
         )
     }
 
     fn handle(&mut self, at: &At, id: RequestId, request: GroupRequest) -> Effects<Self> {
+        self.follow_members(at);
         match request {
             GroupRequest::Join(joining) => self.join(at, id, *joining),
             GroupRequest::ShareHeartbeat(heartbeat) => decide(id, |records| {
@@ -376,7 +389,7 @@ impl Shard for GroupShard {
             }
             GroupRequest::List(filter) => Effects::reply(id, self.list(&filter).into()),
             GroupRequest::Delete(groups, by) => self.delete_groups(id, &groups, &by),
-            GroupRequest::Gauges => Effects::reply(id, self.gauges().into()),
+            GroupRequest::Facts(inquiry) => Effects::reply(id, self.facts(at, &inquiry).into()),
             GroupRequest::EndTransaction(end) => Effects {
                 write: Write::Marker(end),
                 replies: vec![(id, GroupResponse::Done(()))],
@@ -388,6 +401,7 @@ impl Shard for GroupShard {
     }
 
     fn take_events(&mut self) -> Vec<Event> {
+        self.events.iter().for_each(|it| self.churn.note_event(it));
         std::mem::take(&mut self.events)
     }
 
@@ -396,6 +410,7 @@ impl Shard for GroupShard {
     }
 
     fn on_time(&mut self, at: &At) -> Effects<Self> {
+        self.follow_members(at);
         match self.timers.pop_due(at.now) {
             None => Effects::default(),
             Some(Timer::Expiry) => self.expire(at),

@@ -7,6 +7,7 @@ use super::GroupShard;
 use super::group::Group;
 use crate::group::client::{Client, member_name};
 use crate::group::record::{Record, consumer, stored};
+use crate::shard::At;
 use klamm_base::events::{Event, Kind};
 
 impl GroupShard {
@@ -36,6 +37,17 @@ impl GroupShard {
             let message = format!("A rebalance to epoch {epoch} began, because {}.", cause());
             let event = Event::new(Kind::GroupRebalance, message);
             self.events.push(event.group(group));
+        }
+    }
+
+    /// Compares the members of the groups that the previous decision has touched. Its records are replayed now.
+    pub(super) fn follow_members(&mut self, at: &At) {
+        while let Some(touched) = self.churn.next_touched() {
+            // Connect's workers rebalance for each change of a connector.
+            let group = self.groups.get(&touched.group);
+            if let Some(group) = group.filter(|it| it.has_consumers()) {
+                self.churn.compare(at.now, touched, group.members());
+            }
         }
     }
 

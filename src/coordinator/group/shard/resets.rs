@@ -34,6 +34,11 @@ impl GroupShard {
             return;
         };
         let group_id = &key.group;
+        if outsider.sender == Sender::Tool {
+            self.set_by_tool.insert(group_id.clone());
+        } else {
+            self.set_by_tool.remove(group_id);
+        }
         let changes = records.iter().filter_map(|record| self.change_of(record));
         let changes: Vec<Change<'_>> = changes.collect();
         let had_members = match self.groups.get(group_id) {

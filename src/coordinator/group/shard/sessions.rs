@@ -26,7 +26,7 @@ impl GroupShard {
             group: group.clone(),
             member: member.clone(),
         };
-        self.timers.schedule(session, at.now + millis(session_ms));
+        self.timers.renew(session, at.now, millis(session_ms));
         let revocation = Timer::Revocation { group, member };
         match revocation_ms {
             Some(ms) => self
@@ -54,7 +54,7 @@ impl GroupShard {
                     group: id.clone(),
                     member: member.clone(),
                 };
-                self.timers.schedule(timer, at.now + millis(ms));
+                self.timers.renew(timer, at.now, millis(ms));
             };
             match group {
                 Group::Classic(_) => {}

@@ -353,7 +353,7 @@ impl World {
             GroupResponse::DescribeConsumer(groups) => {
                 format!("{} groups of consumers", groups.len())
             }
-            GroupResponse::Gauges(groups) => format!("{} groups", groups.len()),
+            GroupResponse::Facts(groups) => format!("{} groups", groups.len()),
             GroupResponse::Leave(response) => response
                 .members
                 .iter()

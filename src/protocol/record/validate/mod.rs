@@ -29,6 +29,7 @@ mod walk;
 use bytes::Bytes;
 
 pub use self::refusal::{RecordError, Refusal};
+pub use self::walk::NO_KEY;
 use self::walk::Rules;
 use super::batch::{BatchHeader, HEADER_LEN, attributes};
 use super::batches::{Batch, MalformedBatch, batches};

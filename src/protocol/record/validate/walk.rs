@@ -22,6 +22,9 @@ pub(super) struct Rules<'a> {
     pub now: TimestampMs,
 }
 
+/// The error of a record without a key.
+pub const NO_KEY: &str = "Compacted topic cannot accept message without key";
+
 /// Facts about all records of a batch.
 pub(super) struct Walked {
     /// −1 if no record has a timestamp.
@@ -112,7 +115,7 @@ impl Faults {
     fn add(&mut self, batch_index: i32, fault: Fault) {
         self.count += 1;
         let message = match fault {
-            Fault::NoKey => "Compacted topic cannot accept message without key".into(),
+            Fault::NoKey => NO_KEY.into(),
             Fault::Timestamp(message) => {
                 self.timestamps = true;
                 message

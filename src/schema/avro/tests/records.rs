@@ -194,6 +194,9 @@ fn union_takes_the_branch_that_keeps_the_value() {
     let records = format!("{},{}", with("A", "float"), with("B", "double"));
     let hash = "'0123456789abcdef0123456789abcdef'";
     for (branches, typed, printed) in [
+        ("'bytes','string'", "{'string':'café'}", "'café'"),
+        ("'bytes','string'", "'café'", "'café'"),
+        ("'bytes','string'", "{'bytes':'a'}", "{'bytes':'a'}"),
         ("'float','double'", "0.1", "0.1"),
         ("'float','double'", "0.123456789", "{'double':0.123456789}"),
         ("'float','double'", "1e-60", "{'double':1e-60}"),

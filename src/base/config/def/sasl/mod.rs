@@ -67,8 +67,8 @@ keys! {
         /// The claim with the name of the user.
         "sasl.oauthbearer.sub.claim.name" = "sub" => sasl_oauthbearer_sub_claim_name: String
 
-        /// The token files that this node reads for [links](links.md#a-secured-source), as `file://` URLs. Whoever may
-        /// change links can have their contents sent to a server.
+        /// The token files that this node reads for [links](links.md#a-secured-source), as `file://` URLs. A user who can
+        /// change links can send these files to any server.
         "sasl.oauthbearer.allowed.urls" = "" => sasl_oauthbearer_allowed_urls: Vec<String> { example("file:///run/secrets/kafka-token") }
 
         /// The secret that delegation tokens are made from (KIP-48). It must be the same on all

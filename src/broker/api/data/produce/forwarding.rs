@@ -208,7 +208,10 @@ async fn complete(
     } in produce.forwarded
     {
         match stored.next().unwrap_or_else(|| Err(timed_out())) {
-            Err(refusal) => failures.push((place, refusal)),
+            Err(refusal) => {
+                super::reporting::rejected_by_source(session, &batch, &refusal, produce.acks);
+                failures.push((place, refusal));
+            }
             // The source has lost records, and the mirror has others at these offsets.
             Ok(stored) if stored.first_offset < before.log_end => {
                 failures.push((place, timed_out()))

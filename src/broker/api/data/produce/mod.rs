@@ -22,6 +22,7 @@
 
 mod forwarding;
 mod holding;
+mod reporting;
 mod unknown_schemas;
 
 use std::sync::Arc;
@@ -30,6 +31,7 @@ use std::time::Duration;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
+use kafka_protocol::protocol::StrBytes;
 
 use self::forwarding::Forwarding;
 use self::unknown_schemas::Postponed;
@@ -37,6 +39,7 @@ use super::produce_response::{add_leader_hints, refuse, refuse_all};
 use super::verification::{self, Place, Proofs};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
+use crate::doctor::causes::records::{expired, is_expired};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::access::AclOperation::Write;
@@ -64,7 +67,10 @@ pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
         0 => Acks::None,
         1 => Acks::Leader,
         -1 => Acks::All,
-        _ => return Reply::Now(refuse_all(request, ErrorCode::InvalidRequiredAcks)),
+        _ => {
+            reporting::all_rejected(cx, &request, ErrorCode::InvalidRequiredAcks);
+            return Reply::Now(refuse_all(request, ErrorCode::InvalidRequiredAcks));
+        }
     };
     // Without a response, closing the connection is the only way to report the error.
     let refuse = |request, code| match acks {
@@ -82,6 +88,7 @@ pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
         Ok(None) if holding::must_wait(cx, &request) => holding::write_later(cx, request, acks),
         Ok(None) => write_in_turn(cx, request, acks, Proofs::new()),
         Ok(Some(_)) if acks == Acks::None => {
+            reporting::all_rejected(cx, &request, ErrorCode::InvalidRequiredAcks);
             Reply::Close("a transaction cannot be produced with acks=0")
         }
         Ok(Some(unverified)) => {
@@ -92,7 +99,10 @@ pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
                 write_in_turn(&Context { session, header }, request, acks, proofs)
             }))
         }
-        Err(code) => refuse(request, code),
+        Err(code) => {
+            reporting::all_rejected(cx, &request, code);
+            refuse(request, code)
+        }
     }
 }
 
@@ -156,7 +166,7 @@ fn write_all(
     let mut produce = Produce {
         acks,
         timeout: Duration::from_millis(request.timeout_ms.max(0) as u64),
-        is_transactional: request.transactional_id.is_some(),
+        transactional_id: request.transactional_id.map(|id| id.0),
         proofs,
         now: cx.broker().record_time(),
         waiting: Vec::new(),
@@ -186,8 +196,7 @@ fn write_all(
 struct Produce {
     acks: Acks,
     timeout: Duration,
-    /// Whether the request has a transactional id.
-    is_transactional: bool,
+    transactional_id: Option<StrBytes>,
     proofs: Proofs,
     now: TimestampMs,
     /// Appends that must be acknowledged before the response.
@@ -280,12 +289,17 @@ impl Produce {
     fn write(&mut self, cx: &Context, batch: &Batch<'_>) -> Result<Appended, Failure> {
         let (topic, partition) = destination(cx, batch)?;
         let validated = self.validate(cx, topic, batch)?;
-        if let Some(mirror) = topic.config().active_mirror()
+        let config = topic.config();
+        if let Some(mirror) = config.active_mirror()
             && let Some(forwarded) = self.forward(cx, mirror, &partition, batch)
         {
             return Ok((forwarded?, 0));
         }
         let appended = self.append(partition, batch.place, &validated)?;
+        if is_expired(validated.header(), &config, self.now) {
+            cx.session
+                .report(expired(topic.name(), validated.header(), self.now));
+        }
         Ok((appended, validated.header().record_count.max(0) as u64))
     }
 
@@ -332,7 +346,7 @@ impl Produce {
     ) -> Result<PartitionAppend, Refusal> {
         let mut guard = None;
         if batch.header().is_transactional() {
-            if !self.is_transactional {
+            if self.transactional_id.is_none() {
                 return Err(Refusal::of(ErrorCode::TransactionalIdAuthorizationFailed));
             }
             // There is no proof if the transaction is already open in the partition.
@@ -376,6 +390,7 @@ impl Produce {
             }
             Err(refusal) => refusal,
         };
+        self.report(cx, batch, &refusal);
         if refusal.code == ErrorCode::MessageTooLarge {
             metrics.produce_too_large(bytes);
         } else {

@@ -1,6 +1,6 @@
-//! Numbers and lists in sentences.
+//! Numbers, lists and names in sentences.
 
-use klamm_base::visible::escaped;
+use crate::visible::{escaped, is_hidden};
 
 /// `1 topic`, `2 topics`.
 pub fn plural(count: impl Into<i64>, noun: &str) -> String {
@@ -55,6 +55,37 @@ pub fn span(seconds: f64) -> String {
     }
 }
 
+/// Milliseconds in whole units, rounded down: `45 seconds`, `3 hours`.
+pub fn duration(ms: i64) -> String {
+    match ms.max(0) / 1000 {
+        seconds @ ..120 => plural(seconds, "second"),
+        seconds @ ..7200 => plural(seconds / 60, "minute"),
+        seconds @ ..172_800 => plural(seconds / 3600, "hour"),
+        seconds => plural(seconds / 86_400, "day"),
+    }
+}
+
+/// An argument for a shell.
+pub fn quoted(text: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@:/".contains(c);
+    if text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+/// Like [`quoted`], for a command between backticks. A name that would end the command, or be read as an
+/// option or a pattern, is replaced with `placeholder`.
+pub fn argument(name: &str, placeholder: &str) -> String {
+    const LONGEST: usize = 255;
+    let is_special = |c: char| "`*?,".contains(c) || is_hidden(c);
+    let is_usable = (1..=LONGEST).contains(&name.len())
+        && !name.starts_with(['-', '^'])
+        && !name.contains(is_special);
+    quoted(if is_usable { name } else { placeholder })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -74,5 +105,11 @@ mod tests {
             [0, 1, 2].map(|count| plural(count, "topic")),
             ["0 topics", "1 topic", "2 topics"]
         );
+    }
+
+    #[test]
+    fn names_are_quoted_for_a_shell() {
+        assert_eq!(quoted("orders-1"), "orders-1");
+        assert_eq!(quoted("it's"), r"'it'\''s'");
     }
 }

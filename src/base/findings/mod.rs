@@ -1,0 +1,12 @@
+//! The problems of clients, for `klamm doctor` (decision 0066). Pure.
+//!
+//! An *incident* is a request that went wrong. Each node counts its own in [`Incidents`]. The other
+//! findings describe a present state, and are computed when a caller asks.
+
+mod crowding;
+mod finding;
+mod incidents;
+
+pub use crowding::sort_quiet_first;
+pub use finding::{ClientName, Filter, Finding, Kind};
+pub use incidents::Incidents;

@@ -1,0 +1,120 @@
+//! The problems of clients that connect, log in, or reach a limit. Pure.
+
+use std::time::Duration;
+
+use klamm_base::config::listeners::Protocol;
+use klamm_base::findings::{Finding, Kind};
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::words::argument;
+use klamm_network::security::Principal;
+
+/// Why a connection is closed.
+#[derive(Clone, Copy)]
+pub enum Closing {
+    /// The client and the listener differ in TLS or SASL.
+    OtherProtocol,
+    TlsHandshake,
+    LargeRequest,
+    /// The request is malformed, or has an unknown key or version.
+    UnreadableRequest,
+    ExpiredLogin,
+    TooManyConnections,
+}
+
+pub fn closed(why: Closing, cause: &str, protocol: Protocol) -> Finding {
+    let advice = match why {
+        Closing::OtherProtocol => &use_protocol(protocol),
+        Closing::TlsHandshake => {
+            "The client must trust the broker's certificate authority, and connect to a name in its certificate. With ssl.client.auth=required, it needs a certificate, too."
+        }
+        Closing::LargeRequest => {
+            "Send smaller requests, or raise socket.request.max.bytes. If the program is no Kafka client, correct its port."
+        }
+        Closing::UnreadableRequest => {
+            "`klamm cluster api-versions` lists the requests that the broker understands."
+        }
+        Closing::ExpiredLogin => {
+            "Use a client that can log in again on an open connection, or raise connections.max.reauth.ms."
+        }
+        Closing::TooManyConnections => {
+            "Reuse producers and consumers, instead of creating one for each task. `klamm cluster connections` lists the open connections."
+        }
+    };
+    Finding::new(Kind::ConnectionRefused, cause, advice)
+}
+
+fn use_protocol(protocol: Protocol) -> String {
+    format!(
+        "Set security.protocol={} in the client, or connect to the port of another listener.",
+        protocol.name()
+    )
+}
+
+/// It names no user, because people type passwords in place of names.
+pub fn failed_login(reason: &str, mechanisms: &[String]) -> Finding {
+    let advice = format!(
+        "Check the client's user, its password or token, and its sasl.mechanism. This listener accepts {}.",
+        mechanisms.join(", ")
+    );
+    Finding::new(
+        Kind::LoginFailed,
+        reason.trim_start_matches("Authentication failed: "),
+        advice,
+    )
+}
+
+pub fn needless_login(protocol: Protocol) -> Finding {
+    let cause = "the client uses SASL, but this listener does not";
+    Finding::new(Kind::LoginFailed, cause, use_protocol(protocol))
+}
+
+/// Only the advice names the resource, so that the cause can be shown to a user who may not see it.
+pub fn denied(
+    principal: &Principal,
+    operation: AclOperation,
+    kind: AclResourceType,
+    name: &str,
+    is_by_rule: bool,
+) -> Finding {
+    let option = |word: &str| word.to_lowercase().replace('_', "-");
+    let cause = format!(
+        "it lacks the right {} on the {}",
+        operation.name(),
+        option(kind.name()).replace('-', " ")
+    );
+    let resource = match kind {
+        AclResourceType::Topic => argument(name, "TOPIC"),
+        AclResourceType::Cluster => "--cluster".to_owned(),
+        AclResourceType::User | AclResourceType::DelegationToken => "RESOURCE".to_owned(),
+        _ => format!("--{} {}", option(kind.name()), argument(name, "NAME")),
+    };
+    let rule = format!(
+        "{} {} {resource}",
+        argument(principal.name(), "USER"),
+        option(operation.name())
+    );
+    let advice = if is_by_rule {
+        format!("An ACL denies it; `klamm acl why {rule}` shows which.")
+    } else {
+        format!("If the client should have it, an administrator can run `klamm acl allow {rule}`.")
+    };
+    let finding = Finding::new(Kind::RequestDenied, cause, advice);
+    match kind {
+        AclResourceType::Topic => finding.topic(name),
+        AclResourceType::Group => finding.group(name),
+        AclResourceType::TransactionalId => finding.transactional_id(name),
+        _ => finding,
+    }
+}
+
+/// `quota` is the name of its config.
+pub fn throttled(quota: &str, pause: Duration) -> Finding {
+    let cause = format!(
+        "it exceeds its quota {quota}, and last had to pause for {} ms",
+        pause.as_millis()
+    );
+    let advice = format!(
+        "Slow the client down, or raise its {quota} with `klamm quota set`. `klamm quota list` shows the limits."
+    );
+    Finding::new(Kind::Throttled, cause, advice)
+}

@@ -1,0 +1,200 @@
+//! The problems of clients that write and read records. Pure.
+
+use std::ops::Range;
+
+use super::transactions;
+use klamm_base::ErrorCode::{self, *};
+use klamm_base::config::TopicConfig;
+use klamm_base::config::topic::TimestampType;
+use klamm_base::findings::{Finding, Kind};
+use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::words::{argument, duration, plural, size};
+use klamm_network::connection::kafka_name;
+use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::validate::{NO_KEY, Refusal};
+
+/// An error that producers retry is reported if it goes on.
+const PASSING_RECORDS: i64 = 5;
+/// A program that only checks whether a topic exists asks once.
+const PASSING_LOOKUPS: i64 = 2;
+
+/// A batch that was not written.
+pub struct Rejection<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+    /// `None` if the batch is malformed.
+    pub header: Option<BatchHeader>,
+    pub refusal: &'a Refusal,
+    /// With acks=0, the producer gets no error, and does not try again.
+    pub is_silent: bool,
+    pub transactional_id: Option<&'a str>,
+    pub now: TimestampMs,
+}
+
+impl Rejection<'_> {
+    pub fn explain(&self) -> Option<Finding> {
+        if let Some(finding) = self
+            .transactional_id
+            .and_then(|id| transactions::refused(id, self.refusal.code))
+        {
+            return Some(finding.topic(self.topic));
+        }
+        let mut finding = self.cause()?;
+        if self.is_silent {
+            finding.cause += ". With acks=0, the client gets no error";
+            finding.threshold = None;
+        }
+        let records = self.header.map_or(1, |it| it.record_count.max(1));
+        Some(finding.topic(self.topic).count(records))
+    }
+
+    /// The messages about single records are not used, because they may quote bytes of them.
+    fn cause(&self) -> Option<Finding> {
+        let rejected =
+            |cause: &str, advice: &str| Finding::new(Kind::RecordsRejected, cause, advice);
+        let alter = |config: &str| {
+            format!(
+                "`klamm topic alter {} --config {config}`",
+                argument(self.topic, "TOPIC")
+            )
+        };
+        let bytes = || size(self.header.map_or(0, |it| it.size() as i64));
+        let Refusal {
+            code,
+            message,
+            record_errors,
+        } = self.refusal;
+        let told = || match &**message {
+            "" => format!("the error is {}", kafka_name(*code)),
+            message => message.trim_end_matches('.').to_owned(),
+        };
+        Some(match code {
+            InvalidRecord if record_errors.first().is_some_and(|it| it.message == NO_KEY) => rejected(
+                "a record has no key, and the topic is compacted",
+                "Give every record a key, or write to a topic with cleanup.policy=delete. One such record fails its whole batch.",
+            ),
+            InvalidRecord if !record_errors.is_empty() => rejected(
+                "a record has no registered schema of this topic, and the topic validates schemas",
+                "Write with a serializer of the schema registry. The topic's confluent.key.schema.validation and confluent.value.schema.validation switch the check.",
+            ),
+            MessageTooLarge => rejected(
+                &format!("a batch of {} is too large for the topic's max.message.bytes", bytes()),
+                &format!("Send smaller records or batches, or raise the limit: {}.", alter("max.message.bytes=SIZE")),
+            ),
+            RecordListTooLarge => rejected(
+                &format!("a batch of {} is too large for the topic's segment.bytes", bytes()),
+                &format!("Send smaller batches, or run {}.", alter("segment.bytes=SIZE")),
+            ),
+            InvalidTimestamp if self.header.is_some_and(|it| it.max_timestamp > self.now) => rejected(
+                "a timestamp is too far in the future",
+                "Check the client's clock, and that its timestamps are in milliseconds. The topic's message.timestamp.after.max.ms is the limit.",
+            ),
+            InvalidTimestamp => rejected(
+                "a timestamp is too old",
+                "Check the client's clock, and that its timestamps are in milliseconds. The topic's message.timestamp.before.max.ms is the limit.",
+            ),
+            NotEnoughReplicas if message.is_empty() => rejected(
+                "fewer replicas are in sync than the topic's min.insync.replicas",
+                "Start the stopped nodes. If the topic has too few replicas, add some, or lower min.insync.replicas.",
+            ),
+            UnknownTopicOrPartition => rejected(
+                &format!("the topic has no partition {}", self.partition),
+                "Correct the partition in the client. The first one is 0.",
+            )
+            .only_from(PASSING_RECORDS),
+            OutOfOrderSequenceNumber | InvalidProducerEpoch => rejected(
+                "earlier batches of the producer are missing, or its epoch is old",
+                "Look for earlier errors in the client's log. If it does not recover, create a new producer.",
+            )
+            .only_from(PASSING_RECORDS),
+            KafkaStorageError | NotEnoughReplicas => rejected(&told(), "`klamm cluster status` says what to do."),
+            RequestTimedOut if !message.is_empty() => rejected(&told(), "Producers try again until their delivery.timeout.ms.").only_from(PASSING_RECORDS),
+            PolicyViolation | InvalidTopicException => rejected(&told(), "Write to another topic."),
+            InvalidRequiredAcks => rejected("its acks is invalid", "Set acks to 0, 1 or all. Transactions need all."),
+            InvalidRecord | CorruptMessage | UnsupportedCompressionType | UnsupportedForMessageFormat => {
+                rejected(&told(), "Check the configs of the topic and the client, or upgrade the client.")
+            }
+            _ if self.is_silent => rejected(&told(), "Set acks=all, so that the producer tries again."),
+            _ => return None,
+        })
+    }
+}
+
+/// Whether retention may delete an accepted batch at once.
+#[inline]
+pub fn is_expired(header: &BatchHeader, config: &TopicConfig, now: TimestampMs) -> bool {
+    config.retention_ms >= 0
+        && (0..now.saturating_sub(config.retention_ms)).contains(&header.max_timestamp)
+        && config.timestamp_type == TimestampType::CreateTime
+        && config.cleanup_delete
+        // Kafka Streams writes the times of old windows to its compacted changelogs.
+        && !config.cleanup_compact
+}
+
+pub fn expired(topic: &str, header: &BatchHeader, now: TimestampMs) -> Finding {
+    let cause = format!(
+        "the timestamps are {} old, so retention can delete the records at once",
+        duration(now - header.max_timestamp)
+    );
+    let advice = "Check that the timestamps are in milliseconds. To keep old events, raise the topic's retention.ms, or set message.timestamp.type=LogAppendTime.";
+    Finding::new(Kind::ExpiredOnArrival, cause, advice)
+        .topic(topic)
+        .count(header.record_count)
+}
+
+/// `code` is the error of the topic in a response.
+pub fn unknown_topic(name: &str, code: ErrorCode) -> Option<Finding> {
+    let finding = match code {
+        // The denial is a finding of its own.
+        TopicAuthorizationFailed => return None,
+        InvalidTopicException => Finding::new(
+            Kind::UnknownTopic,
+            format!(
+                "{:?} is not a valid name of a topic",
+                format!("{name:.300}")
+            ),
+            "Correct the name in the client. It can have up to 249 ASCII letters, digits, dots, underscores and hyphens.",
+        ),
+        _ => {
+            let cause = match code {
+                UnknownTopicOrPartition => "the topic does not exist".to_owned(),
+                _ => format!(
+                    "the topic does not exist, and its creation fails with {}",
+                    kafka_name(code)
+                ),
+            };
+            let advice = format!(
+                "Correct the name in the client, or run `klamm topic create {}`.",
+                argument(name, "TOPIC")
+            );
+            Finding::new(Kind::UnknownTopic, cause, advice).only_from(PASSING_LOOKUPS)
+        }
+    };
+    Some(finding.topic(name))
+}
+
+pub fn out_of_range(
+    topic: &str,
+    partition: i32,
+    offset: Offset,
+    log: Range<Offset>,
+) -> Option<Finding> {
+    let finding = if (0..log.start).contains(&offset) {
+        let cause = format!(
+            "it wanted offset {offset} of partition {partition}, which is deleted, so it misses {} or more",
+            plural(log.start - offset, "record")
+        );
+        let advice = "The client continues as its auto.offset.reset says: with latest, it skips the remaining records, too. Raise the topic's retention.ms or retention.bytes.";
+        Finding::new(Kind::OffsetOutOfRange, cause, advice)
+    } else if offset > log.end {
+        let cause = format!(
+            "it wanted offset {offset} of partition {partition}, which ends at {}",
+            log.end
+        );
+        let advice = "The offset may be that of another cluster, or of a deleted topic with this name. The client continues as its auto.offset.reset says.";
+        Finding::new(Kind::OffsetOutOfRange, cause, advice)
+    } else {
+        return None;
+    };
+    Some(finding.topic(topic))
+}

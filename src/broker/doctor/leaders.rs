@@ -1,0 +1,92 @@
+//! Asks the leaders of partitions about their logs, with one request for each node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use crate::Broker;
+use klamm_base::ids::{BrokerId, Offset, TopicId};
+use klamm_protocol::doctor::{
+    FindUnreadRequest, FindUnreadResponse, LogFacts, NextRecord, SINCE_LEVEL, WantedPartition,
+};
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::peer::{Purpose, VERSION};
+
+/// A scrape must not wait long for a node that hangs.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// By topic and partition.
+pub type Questions = BTreeMap<TopicId, BTreeMap<i32, Question>>;
+
+#[derive(Default)]
+pub struct Question {
+    /// The offsets whose next records are wanted.
+    pub offsets: Vec<Offset>,
+    /// The answer of the leader.
+    pub log: Option<LogFacts>,
+}
+
+impl Question {
+    pub fn next_record(&self, offset: Offset) -> Option<&NextRecord> {
+        let at = self.offsets.binary_search(&offset).ok()?;
+        self.log.as_ref()?.next_records.get(at)
+    }
+}
+
+impl Broker {
+    pub(super) async fn ask_leaders(self: &Arc<Self>, questions: &mut Questions) {
+        let image = self.metadata.image().clone();
+        // During an upgrade, only the local replicas can be asked.
+        let is_local = image.klamm_version() < SINCE_LEVEL;
+        let mut by_node = BTreeMap::<BrokerId, Vec<_>>::new();
+        for (id, partitions) in questions.iter_mut() {
+            let topic = image.topic_by_id(*id);
+            for (number, question) in partitions {
+                let registration = topic.and_then(|it| it.partition(*number));
+                let node = match registration.filter(|it| it.has_leader()) {
+                    Some(registration) if !is_local => registration.leader,
+                    Some(registration) if registration.isr.contains(&self.id) => self.id,
+                    _ => continue,
+                };
+                question.offsets.sort_unstable();
+                question.offsets.dedup();
+                let wanted = WantedPartition {
+                    partition: *number,
+                    offsets: question.offsets.clone(),
+                };
+                by_node.entry(node).or_default().push((*id, wanted));
+            }
+        }
+        let asking = by_node.into_iter().map(|(node, wanted)| {
+            let topics = ByTopic::group(wanted);
+            timeout(
+                PATIENCE,
+                self.ask_leader(node, FindUnreadRequest { topics }, is_local),
+            )
+        });
+        let responses = join_all(asking).await.into_iter().flatten().flatten();
+        for topic in responses.flat_map(|it| it.topics) {
+            let partitions = questions.entry(topic.topic_id).or_default();
+            for log in topic.partitions {
+                let question = partitions.entry(log.partition).or_default();
+                question.log = Some(log);
+            }
+        }
+    }
+
+    async fn ask_leader(
+        self: &Arc<Self>,
+        node: BrokerId,
+        request: FindUnreadRequest,
+        may_follow: bool,
+    ) -> Option<FindUnreadResponse> {
+        if node == self.id {
+            return Some(self.find_unread(request, may_follow).await);
+        }
+        let connection = self.peers.connection(node, Purpose::Lag).await.ok()?;
+        connection.send_version(&request, VERSION).await.ok()
+    }
+}

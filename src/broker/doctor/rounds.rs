@@ -1,0 +1,65 @@
+//! Surveys the groups regularly. Otherwise nothing would know for how long a group has stood still, or
+//! what it had lost before it moved on.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use crate::Broker;
+use klamm_base::events::{self, Event};
+use klamm_base::findings::{Filter, Finding, Kind};
+use klamm_base::words::plural;
+
+const PAUSE: Duration = Duration::from_secs(3);
+/// The pause grows with the groups, members and offsets, so that the rounds take a constant share of a core.
+const PAUSE_PER_ITEM: Duration = Duration::from_millis(1);
+/// Retention may pass thousands of abandoned groups at once.
+const EVENTS_PER_ROUND: usize = 100;
+
+pub async fn run(broker: Arc<Broker>, stop: CancellationToken) {
+    let rounds = async {
+        let mut known = HashSet::new();
+        let mut items = 0;
+        loop {
+            sleep(PAUSE.max(PAUSE_PER_ITEM * items)).await;
+            let survey = broker.survey(None, true).await;
+            let sizes = survey
+                .groups
+                .iter()
+                .map(|it| 1 + it.members + it.tracks().count());
+            items = sizes.sum::<usize>().try_into().unwrap_or(u32::MAX);
+            let now = broker.clock.wall_ms();
+            let mut findings = broker.incidents(&Filter::default());
+            findings.retain(|it| it.threshold.is_some() && it.is_notable(now));
+            findings.extend(survey.findings);
+            findings.extend(broker.blocking_transactions().await.unwrap_or_default());
+            let new = findings.iter().filter(|it| !known.contains(&it.identity()));
+            for finding in new.clone() {
+                broker.log_finding(finding);
+            }
+            for event in new.filter_map(event_of).take(EVENTS_PER_ROUND) {
+                broker.events().record(event);
+            }
+            known = findings.iter().map(Finding::identity).collect();
+        }
+    };
+    stop.run_until_cancelled(rounds).await;
+}
+
+/// The record of a loss must outlast this process.
+fn event_of(finding: &Finding) -> Option<Event> {
+    if finding.kind != Kind::DeletedUnread {
+        return None;
+    }
+    let message = format!(
+        "The group has lost {} to a deletion.",
+        plural(finding.count, "unread record")
+    );
+    let mut event =
+        Event::new(events::Kind::DeletedUnread, message).group(finding.group.as_deref()?);
+    event.topics.add(finding.topic.as_deref()?, None);
+    Some(event)
+}

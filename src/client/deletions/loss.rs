@@ -1,0 +1,80 @@
+//! The records that a change deletes, and the sentence that says so. Pure.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::bounds::Bounds;
+use crate::words::plural;
+use klamm_base::ids::Offset;
+
+const NAMED_TOPICS: usize = 3;
+
+/// It counts offsets, so compaction and transactions make it too large.
+#[derive(Debug, Default)]
+pub struct Loss {
+    records: i64,
+    topics: BTreeSet<Arc<str>>,
+    /// All records of some partitions are counted, because it is unknown which of them stay.
+    is_upper_bound: bool,
+    /// A topic becomes compacted.
+    pub(super) compacts: bool,
+    /// Why further records could not be counted.
+    pub(super) obstacle: Option<String>,
+}
+
+impl Loss {
+    pub(super) fn unknown(obstacle: String) -> Self {
+        Self {
+            obstacle: Some(obstacle),
+            ..Self::default()
+        }
+    }
+
+    /// Adds a partition that keeps its records from `cut` on.
+    pub(super) fn add(&mut self, topic: &Arc<str>, log: Option<&Bounds>, cut: Option<Offset>) {
+        let Some(log) = log else {
+            self.obstacle = Some(format!("a partition of {topic} is not available"));
+            return;
+        };
+        let records = cut.unwrap_or(Offset::MAX).clamp(log.earliest, log.latest) - log.earliest;
+        if records > 0 {
+            self.records = self.records.saturating_add(records);
+            self.is_upper_bound |= cut.is_none();
+            self.topics.insert(topic.clone());
+        }
+    }
+
+    /// A sentence without its capital and its full stop. `None` if nothing is deleted.
+    pub fn warning(&self) -> Option<String> {
+        if self.records == 0 {
+            let why = self.obstacle.as_ref()?;
+            return Some(format!(
+                "this may delete records, which cannot be counted: {why}"
+            ));
+        }
+        let mut names =
+            Vec::from_iter(self.topics.iter().take(NAMED_TOPICS).map(|it| &**it)).join(", ");
+        if self.topics.len() > NAMED_TOPICS {
+            names += &format!(
+                " and {}",
+                plural((self.topics.len() - NAMED_TOPICS) as i64, "other topic")
+            );
+        }
+        let about = if self.is_upper_bound {
+            "up to"
+        } else {
+            "about"
+        };
+        let mut text = format!(
+            "this deletes {about} {} of {names}",
+            plural(self.records, "record")
+        );
+        if self.compacts {
+            text += ": compaction keeps only the last record of each key, and none without a key";
+        }
+        if let Some(why) = &self.obstacle {
+            text += &format!("; further ones cannot be counted: {why}");
+        }
+        Some(text)
+    }
+}

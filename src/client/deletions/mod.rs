@@ -1,0 +1,202 @@
+//! Says beforehand about how many records a change deletes. Commands, the REST proxy and the console use it.
+//!
+//! It needs only Kafka's APIs. It never fails: what cannot be counted is named as unknown.
+
+mod loss;
+mod retention;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use tokio::time::timeout;
+
+pub use self::loss::Loss;
+use self::retention::{CONFIGS, Retention, Tightening};
+pub use self::retention::{least_without_unit, unit_warning};
+use crate::Client;
+use crate::bounds::{Bounds, known_bounds};
+use crate::cluster::{Topics, topic_name};
+use crate::configs::{ConfigChange, ConfigResource};
+use crate::log_dirs::dirs_of;
+use crate::offsets::OffsetSpec;
+use crate::topics::HIGH_WATERMARK;
+use klamm_base::ErrorCode;
+use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_base::time::Clock;
+use klamm_network::connection::ClientError;
+
+/// Deletions make room in a cluster that is in trouble, so they must not wait long for a count.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// Records that expire within this time count, too. It is the default pause between two checks of retention.
+const SOON_MS: i64 = 300_000;
+
+/// By partition: the offset from which records stay. `None` if that is unknown.
+type Cuts = BTreeMap<TopicPartition, Option<Offset>>;
+
+impl Client {
+    pub async fn loss_of_topics(&self, topics: &[&str]) -> Loss {
+        in_time(async {
+            let partitions = self.partitions_of(topics).await?.into_iter();
+            self.count(partitions.map(|it| (it, Some(Offset::MAX))).collect())
+                .await
+        })
+        .await
+    }
+
+    /// For DeleteRecords with these offsets.
+    pub async fn loss_of_records(&self, before: &[(TopicPartition, Offset)]) -> Loss {
+        let cuts = before.iter().map(|(partition, offset)| match *offset {
+            HIGH_WATERMARK => (partition.clone(), Some(Offset::MAX)),
+            offset => (partition.clone(), Some(offset)),
+        });
+        in_time(self.count(cuts.collect())).await
+    }
+
+    pub async fn loss_of_changes(
+        &self,
+        resource: &ConfigResource,
+        changes: &[ConfigChange],
+    ) -> Loss {
+        if !changes.iter().any(retention::is_concerned) {
+            return Loss::default();
+        }
+        in_time(self.count_changes(resource, changes)).await
+    }
+
+    /// Says so if retention can delete a new record with this timestamp at once.
+    pub async fn expiry_warning(&self, topic: &str, timestamp: TimestampMs) -> Option<String> {
+        let described = timeout(PATIENCE, self.describe_keys(&[topic], Some(&CONFIGS))).await;
+        let entries = described.ok()?.ok()?.remove(topic)?.ok()?;
+        Retention::of(&entries).expiry_warning(topic, Clock::system().wall_ms() - timestamp)
+    }
+
+    async fn partitions_of(&self, topics: &[&str]) -> Result<Vec<TopicPartition>, ClientError> {
+        if topics.is_empty() {
+            return Ok(Vec::new());
+        }
+        let metadata = self.metadata(Topics::Named(topics), false).await?;
+        let all = metadata.topics.values().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|it| TopicPartition::new(&*topic.name, it.partition))
+        });
+        Ok(all.collect())
+    }
+
+    async fn count(&self, cuts: Cuts) -> Result<Loss, ClientError> {
+        let bounds = known_bounds(self, Vec::from_iter(cuts.keys().cloned())).await?;
+        let mut loss = Loss::default();
+        for (partition, cut) in cuts {
+            loss.add(&partition.topic, bounds.get(&partition), cut);
+        }
+        Ok(loss)
+    }
+
+    async fn count_changes(
+        &self,
+        resource: &ConfigResource,
+        changes: &[ConfigChange],
+    ) -> Result<Loss, ClientError> {
+        let names: Vec<String> = match resource {
+            ConfigResource::Topic(name) => vec![name.clone()],
+            _ => self
+                .metadata(Topics::All, false)
+                .await?
+                .topics
+                .into_keys()
+                .collect(),
+        };
+        let names = Vec::from_iter(names.iter().map(String::as_str));
+        let mut loss = Loss::default();
+        let mut tightened = BTreeMap::new();
+        for (name, entries) in self.describe_keys(&names, Some(&CONFIGS)).await? {
+            match entries {
+                Ok(entries) => {
+                    let after = Retention::after(&entries, resource, changes);
+                    tightened.extend(
+                        Tightening::between(&Retention::of(&entries), &after).map(|it| (name, it)),
+                    );
+                }
+                Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
+                Err(error) => loss.obstacle = Some(error.to_string()),
+            }
+        }
+        if !matches!(resource, ConfigResource::Topic(_))
+            && !matches!(self.hides_topics().await, Ok(false))
+        {
+            loss.obstacle = Some("this user may not see all topics".into());
+        }
+        if !tightened.is_empty() {
+            self.count_tightened(&tightened, &mut loss).await?;
+        }
+        Ok(loss)
+    }
+
+    async fn count_tightened(
+        &self,
+        topics: &BTreeMap<String, Tightening>,
+        loss: &mut Loss,
+    ) -> Result<(), ClientError> {
+        let names = Vec::from_iter(topics.keys().map(String::as_str));
+        let partitions = self.partitions_of(&names).await?;
+        let bounds = known_bounds(self, partitions.clone()).await?;
+        let soon = Clock::system().wall_ms() + SOON_MS;
+        let (mut by_time, mut tiered, mut by_size) = (Vec::new(), Vec::new(), Vec::new());
+        for partition in bounds.keys() {
+            let new = &topics[&*partition.topic];
+            by_time.extend(
+                new.ms
+                    .map(|ms| (partition.clone(), OffsetSpec::Timestamp((soon - ms).max(0)))),
+            );
+            tiered.extend(
+                new.has_uploads
+                    .then(|| (partition.clone(), OffsetSpec::EarliestLocal)),
+            );
+            by_size.extend(new.bytes.map(|_| (partition.clone(), ())));
+        }
+        let first_young = self.list_available_offsets(by_time).await?;
+        let first_local = self.list_available_offsets(tiered).await?;
+        // The sizes need Describe on the cluster.
+        let sizes = self.leader_sizes(by_size).await.unwrap_or_default();
+        for partition in &partitions {
+            let new = &topics[&*partition.topic];
+            let [young, local] = [&first_young, &first_local]
+                .map(|all| Some(all.get(partition)?.as_ref().ok()?.offset));
+            let log: Option<&Bounds> = bounds.get(partition);
+            let cut = log
+                .and_then(|log| new.first_kept(log, young, local, sizes.get(partition).copied()));
+            loss.add(&partition.topic, log, cut);
+            loss.compacts |= new.compacts;
+        }
+        Ok(())
+    }
+
+    async fn leader_sizes(
+        &self,
+        partitions: Vec<(TopicPartition, ())>,
+    ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
+        let mut sizes = BTreeMap::new();
+        for (leader, led) in self.leaders_of(partitions).await?.0 {
+            let topics = led.chunk_by(|a, b| a.0.topic == b.0.topic).map(|same| {
+                DescribableLogDirTopic::default()
+                    .with_topic(topic_name(&same[0].0.topic))
+                    .with_partitions(same.iter().map(|it| it.0.partition).collect())
+            });
+            let topics = topics.collect();
+            for dir in dirs_of(self, leader, Some(topics)).await? {
+                sizes.extend(dir.replicas());
+            }
+        }
+        Ok(sizes)
+    }
+}
+
+async fn in_time(counting: impl Future<Output = Result<Loss, ClientError>>) -> Loss {
+    match timeout(PATIENCE, counting).await {
+        Ok(Ok(loss)) => loss,
+        Ok(Err(error)) => Loss::unknown(error.to_string()),
+        Err(_) => Loss::unknown("the brokers did not answer in time".into()),
+    }
+}

@@ -1,0 +1,131 @@
+//! Joins the answers of the nodes into one list. Pure.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::report::{Listed, Report};
+use crate::words::plural;
+use klamm_base::findings::{Filter, Finding, Kind, sort_quiet_first};
+use klamm_base::ids::{BrokerId, TimestampMs};
+use klamm_base::nearest::nearest;
+use klamm_protocol::doctor::{DeadLetterQueue, DescribeProblemsResponse};
+
+/// Most unknown topics that are compared with all existing ones.
+const SUGGESTIONS: usize = 20;
+
+#[derive(Clone, Default)]
+pub struct Diagnosis {
+    filter: Filter,
+    /// By the clocks of the nodes.
+    pub(super) now: TimestampMs,
+    pub(super) of_cluster: Vec<Finding>,
+    by_identity: BTreeMap<u64, Finding>,
+    omitted: usize,
+    unknown_partitions: i64,
+    /// Whether the user lacks Describe on the cluster.
+    pub(super) is_cluster_hidden: bool,
+    /// Of the group in the filter, if it exists.
+    group_topics: Option<BTreeSet<String>>,
+    pub(super) existing_topics: BTreeSet<String>,
+    pub(super) dead_letter_queues: Vec<DeadLetterQueue>,
+    pub(super) missing_nodes: Vec<BrokerId>,
+    /// What could not be checked, as sentences.
+    pub gaps: Vec<String>,
+}
+
+impl Diagnosis {
+    pub(super) fn new(filter: Filter) -> Self {
+        Self {
+            filter,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn add(&mut self, response: DescribeProblemsResponse) {
+        self.now = self.now.max(response.now);
+        self.omitted += response.omitted.max(0) as usize;
+        self.unknown_partitions += i64::from(response.unknown_partitions);
+        self.is_cluster_hidden |= !response.may_describe_cluster;
+        self.dead_letter_queues.extend(response.dead_letter_queues);
+        if let Some(topics) = response.group_topics {
+            self.group_topics = Some(topics.iter().map(ToString::to_string).collect());
+        }
+        if response.is_incomplete {
+            let node = response.node_id;
+            self.gaps.push(format!("Some coordinators on node {node} are loading or slow, so their groups and transactions are missing."));
+        }
+        for json in &response.findings {
+            match serde_json::from_slice(json) {
+                Ok(finding) => self.insert(finding),
+                Err(_) => self.omitted += 1,
+            }
+        }
+    }
+
+    pub(super) fn insert(&mut self, finding: Finding) {
+        match self.by_identity.entry(finding.identity()) {
+            Entry::Vacant(entry) => _ = entry.insert(finding),
+            Entry::Occupied(mut entry) => entry.get_mut().merge(finding),
+        }
+    }
+
+    /// Whether the group of the filter was found.
+    pub fn has_group(&self) -> bool {
+        self.group_topics.is_some()
+    }
+
+    pub(super) fn has_unknown_topics(&self) -> bool {
+        self.by_identity
+            .values()
+            .any(|it| it.kind == Kind::UnknownTopic)
+    }
+
+    fn is_listed(&self, finding: &Finding) -> bool {
+        let is_in = |topics: &BTreeSet<String>| {
+            finding.topic.as_ref().is_some_and(|it| topics.contains(it))
+        };
+        match finding.kind {
+            Kind::OpenTransaction if self.filter.group.is_some() => {
+                self.group_topics.as_ref().is_some_and(is_in)
+            }
+            Kind::UnknownTopic if is_in(&self.existing_topics) => false,
+            _ => finding.is_notable(self.now),
+        }
+    }
+
+    pub fn into_report(mut self) -> Report {
+        let all = std::mem::take(&mut self.by_identity).into_values();
+        let mut findings = Vec::from_iter(all.filter(|it| self.is_listed(it)));
+        sort_quiet_first(&mut findings);
+        findings.sort_by_key(|it| it.kind);
+        for finding in findings
+            .iter_mut()
+            .filter(|it| it.kind == Kind::UnknownTopic)
+            .take(SUGGESTIONS)
+        {
+            let name = finding.topic.as_deref().unwrap_or_default();
+            if let Some(similar) = nearest(name, self.existing_topics.iter().map(String::as_str)) {
+                finding
+                    .advice
+                    .insert_str(0, &format!("Does it mean {similar}? "));
+            }
+        }
+        let mut notes = self.gaps;
+        if self.unknown_partitions > 0 {
+            let partitions = plural(self.unknown_partitions, "partition");
+            notes.push(format!("The lag of groups is unknown in {partitions}, because a leader is missing or does not answer."));
+        }
+        let is_complete = notes.is_empty();
+        if self.is_cluster_hidden {
+            notes.push("This user may not describe the cluster, so its state, failed logins and the denied requests of other users are left out.".into());
+        }
+        let all = self.of_cluster.into_iter().chain(findings);
+        Report {
+            findings: all.map(|it| Listed::new(it, self.now)).collect(),
+            omitted: self.omitted,
+            is_complete,
+            missing_nodes: self.missing_nodes,
+            notes,
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! What a coordinator knows about its groups without asking other nodes. Pure.
+
+use std::sync::Arc;
+
+use kafka_protocol::protocol::StrBytes;
+
+use klamm_base::findings::Finding;
+use klamm_base::ids::{Offset, TopicId};
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metrics::groups::GroupState;
+
+#[derive(Clone, Debug)]
+pub struct Inquiry {
+    /// `None` asks for all.
+    pub group: Option<StrBytes>,
+    pub metadata: Arc<MetadataImage>,
+    pub wants_findings: bool,
+}
+
+#[derive(Default)]
+pub struct Census {
+    pub groups: Vec<GroupFacts>,
+    /// Some shards are loading, or have not answered.
+    pub is_incomplete: bool,
+}
+
+/// How a group reads, which decides what is normal for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readers {
+    Consumers,
+    /// Kafka Streams commits every 30 seconds by default, and Kafka Connect every minute.
+    Framework,
+    /// The group has never had members. Its consumers may assign their partitions themselves.
+    Unmanaged,
+    Share,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct GroupFacts {
+    pub id: Arc<str>,
+    pub state: GroupState,
+    pub members: usize,
+    pub readers: Readers,
+    /// The existing topics with offsets, sorted by name.
+    pub topics: Vec<TopicPositions>,
+    /// Only if the inquiry names the group.
+    pub subscribed: Vec<StrBytes>,
+    /// The problems of its members.
+    pub findings: Vec<Finding>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct TopicPositions {
+    pub id: TopicId,
+    pub name: Arc<str>,
+    /// False if a lag is normal: the members read other topics now, or a link or a command keeps the offsets.
+    pub is_wanted: bool,
+    /// Sorted by partition.
+    pub positions: Vec<Position>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Position {
+    pub partition: i32,
+    /// `None` until the share coordinator has answered.
+    pub offset: Option<Offset>,
+    /// Later records that a share group has completed.
+    pub completed: i32,
+}

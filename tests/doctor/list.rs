@@ -1,0 +1,92 @@
+//! What the list shows to which user, and what a noisy client can do to it.
+
+use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use klamm_base::metadata::access::AclOperation::{Describe, Write};
+use klamm_base::metadata::access::AclResourceType::{Cluster, Topic};
+
+use crate::cli::terminal::Terminal;
+use crate::http::secured;
+use crate::support::TestNode;
+use crate::support::everyday::topic_name;
+
+#[test]
+fn user_sees_only_what_its_rights_allow_and_no_content() {
+    let node = secured::node(&[]);
+    let at = Terminal::at(&node);
+    at.file("password", "secret");
+    let run = |user: &str, line: &str| {
+        at.pipe(
+            "confidential\n",
+            &format!("{line} --user {user} --password-file password --mechanism PLAIN"),
+        )
+    };
+    let sees = |user: &str| {
+        let list = run(user, "doctor --output json").stdout;
+        let words = [
+            "salaries",
+            "no key",
+            "User:alice",
+            "login_failed",
+            "request_denied",
+            "confidential",
+            "mistyped",
+        ];
+        assert!(list.contains("findings"), "{list}");
+        Vec::from_iter(words.into_iter().filter(|it| list.contains(it))).join(", ")
+    };
+    run("admin", "topic create salaries -c cleanup.policy=compact");
+    secured::allow(&node, "alice", Write, Topic, "salaries");
+    run("alice", "produce salaries");
+    run("alice", "consume salaries --from-beginning -e");
+    run("mistyped", "topic list");
+
+    assert_eq!(
+        sees("admin"),
+        "salaries, no key, User:alice, login_failed, request_denied"
+    );
+    assert_eq!(
+        sees("alice"),
+        "salaries, no key, User:alice, request_denied"
+    );
+    assert_eq!(sees("bob"), "");
+    assert_eq!(run("bob", "doctor --topic salaries").code, Some(1));
+    secured::allow(&node, "bob", Describe, Topic, "salaries");
+    assert_eq!(sees("bob"), "salaries, no key");
+    secured::allow(&node, "bob", Describe, Cluster, "kafka-cluster");
+    assert_eq!(sees("bob"), sees("admin"));
+}
+
+#[test]
+fn noisy_client_hides_no_other_and_its_names_stay_text() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    assert_eq!(at.ok("doctor"), "No problems were found.\n");
+    at.ok("topic create profiles -c cleanup.policy=compact");
+    at.pipe("a\n", "produce profiles");
+    let mut client = node.connect();
+    for request in 0..40 {
+        let names = (0..100).map(|n| topic_name(&format!("\u{1b}[2J\n{request} {n:0900}")));
+        let topics = names.map(|name| MetadataRequestTopic::default().with_name(Some(name)));
+        client.call(
+            12,
+            &MetadataRequest::default().with_topics(Some(topics.collect())),
+        );
+    }
+    let ran = at.run("doctor");
+    assert!(ran.stdout.starts_with("profiles "), "{ran:?}");
+    assert_eq!(ran.stdout.lines().count(), 2 * 11);
+    assert!(ran.stderr.contains("leaves out"));
+    assert_eq!(
+        at.json("doctor --topic profiles")["findings"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
+    at.fails(
+        0,
+        "doctor --topic profile --group none",
+        &["\"profile\" does not exist", "\"none\" does not exist"],
+    );
+}
