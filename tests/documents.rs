@@ -308,6 +308,16 @@ fn commands_of_running_work() {
 }
 
 #[test]
+fn commands_of_disks_work() {
+    read_through("docs/disks.md");
+}
+
+#[test]
+fn commands_of_doctor_work() {
+    read_through("docs/doctor.md");
+}
+
+#[test]
 fn commands_of_troubleshooting_work() {
     read_through("docs/troubleshooting.md");
 }
@@ -325,6 +335,8 @@ fn other_documents_have_no_untested_commands() {
         "docs/applications.md",
         "docs/backup.md",
         "docs/cluster.md",
+        "docs/disks.md",
+        "docs/doctor.md",
         "docs/events.md",
         "docs/from-kafka.md",
         "docs/guarantees.md",

@@ -1,5 +1,5 @@
 # Alerts for klamm. Severity critical needs a reaction at once, warning on the next working day.
-# docs/troubleshooting.md describes what to do.
+# `klamm doctor` and docs/troubleshooting.md say what to do.
 groups:
   - name: klamm
     rules:
@@ -178,6 +178,24 @@ groups:
         annotations:
           summary: "{{ $labels.consumergroup }} is {{ $value }} records behind on {{ $labels.topic }}, and the lag grows"
           description: Its members are down, stuck or too few. Replace the limit of 10,000 with one that fits your groups.
+
+      - alert: KlammRecordsWait
+        expr: >-
+          max by (job, consumergroup, topic) (klamm_consumergroup_lag_seconds) > 3600
+          unless on (job, consumergroup, topic) max by (job, consumergroup, topic) (delta(klamm_consumergroup_lag_seconds[15m])) < 60
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The oldest record of {{ $labels.topic }} that {{ $labels.consumergroup }} has not read is {{ $value | humanizeDuration }} old, and the group does not catch up"
+          description: Run klamm doctor. Replace the limit of an hour with one that fits your groups, far below their retention.
+
+      - alert: KlammLagUnknown
+        expr: klamm_consumergroup_unknown_partitions{unknown="lag"} > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The lag of {{ $labels.consumergroup }} is unknown in {{ $value }} partitions of {{ $labels.topic }}"
+          description: Their leaders are missing or do not answer, so the other alerts about lag cannot fire. Run klamm cluster status.
 
       - alert: KlammLinkStopped
         expr: klamm_link_stopped_partitions > 0

@@ -31,6 +31,7 @@ tests:
       - { series: 'kafka_server_raft_metrics_high_watermark{job="klamm",instance="a"}', values: '0+1x120' }
       - { series: 'kafka_server_broker_metadata_metrics_last_applied_record_offset{job="klamm",instance="a"}', values: '0+1x120' }
       - { series: 'klamm_consumergroup_max_lag{job="klamm",instance="a",consumergroup="g",topic="t"}', values: '20000-10x120' }
+      - { series: 'klamm_consumergroup_lag_seconds{job="klamm",instance="a",consumergroup="g",topic="t"}', values: '20000-10x120' }
       - { series: 'klamm_request_duration_seconds_bucket{job="klamm",instance="a",request="Produce",le="0.001024"}', values: '0+100x120' }
       - { series: 'klamm_request_duration_seconds_bucket{job="klamm",instance="a",request="Produce",le="+Inf"}', values: '0+100x120' }
       - { series: 'klamm_log_flush_duration_seconds_bucket{job="klamm",instance="a",logDirectory="/d",le="0.001024"}', values: '0+100x120' }
@@ -70,6 +71,8 @@ tests:
       - { series: 'kafka_server_raft_metrics_high_watermark{job="klamm",instance="a"}', values: '500x120' }
       - { series: 'kafka_server_broker_metadata_metrics_last_applied_record_offset{job="klamm",instance="a"}', values: '7x120' }
       - { series: 'klamm_consumergroup_max_lag{job="klamm",instance="a",consumergroup="g",topic="t"}', values: '20000+10x120' }
+      - { series: 'klamm_consumergroup_lag_seconds{job="klamm",instance="a",consumergroup="g",topic="t"}', values: '3600+60x120' }
+      - { series: 'klamm_consumergroup_unknown_partitions{job="klamm",instance="a",consumergroup="g",topic="t",unknown="lag"}', values: '1x120' }
       - { series: 'klamm_request_duration_seconds_bucket{job="klamm",instance="a",request="Produce",le="1.048576"}', values: '0x120' }
       - { series: 'klamm_request_duration_seconds_bucket{job="klamm",instance="a",request="Produce",le="2.097152"}', values: '0+100x120' }
       - { series: 'klamm_request_duration_seconds_bucket{job="klamm",instance="a",request="Produce",le="+Inf"}', values: '0+100x120' }
@@ -110,6 +113,8 @@ tests:
           - { labels: '{alertname="KlammErrorsLogged"}', value: 1 }
           - { labels: '{alertname="KlammMetadataBehind"}', value: 1 }
           - { labels: '{alertname="KlammGroupFallsBehind"}', value: 1 }
+          - { labels: '{alertname="KlammRecordsWait"}', value: 1 }
+          - { labels: '{alertname="KlammLagUnknown"}', value: 1 }
           - { labels: '{alertname="KlammLinkStopped"}', value: 1 }
           - { labels: '{alertname="KlammLinkBehind"}', value: 1 }
           - { labels: '{alertname="KlammLinkPaused"}', value: 1 }

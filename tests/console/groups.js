@@ -30,10 +30,7 @@ scenario("a group shows its lag, is reset after a preview, and is deleted", asyn
   await user.click("Lag", "link");
   await user.seesColumn("Partitions", "Lag", ["4"]);
   await page.getByRole("img", { name: /^Lag: now 4/ }).waitFor();
-  // A minute passes.
-  await user.skipTime(60_000);
-  await user.sees("This group is stuck.");
-  await page.unrouteAll({ behavior: "wait" });
+  await user.sees("The group has no members, and 4 unread records of lagging.");
   await user.click("lagging", "link");
   await user.seesColumn("Messages", "Value", ["v6", "v7", "v8", "v9"]);
 

@@ -76,15 +76,6 @@ class User {
       assert.equal((await figure.locator("dd").innerText()).replace("\n", " "), text);
     });
 
-  /** Lets the node's clock seem later in the answers about groups, so that tests need not wait. */
-  skipTime = (ms) =>
-    this.page.route(/api\/group(-lags)?(\?|$)/, async (route) => {
-      const response = await route.fetch();
-      const later = (group) => ({ ...group, at: group.at + ms });
-      const body = await response.json();
-      await route.fulfill({ response, json: Array.isArray(body) ? body.map(later) : later(body) });
-    });
-
   async column(table, title) {
     const cells = (element, title) => {
       const at = [...element.tHead.rows[0].cells].findIndex((it) => it.textContent === title);

@@ -16,9 +16,7 @@ scenario(
   withNode(async (node, user, page) => {
     billing(node);
     await user.open("", node.url);
-    await user.seesColumn("Groups that need attention", "Details", [
-      "6 unread messages, and the group has no members.",
-    ]);
+    await user.sees("The group has no members, and 6 unread records of orders.");
     await user.goTo("Consumer groups");
     await user.seesColumn("Groups", "Lag", ["6"]);
     await user.click("billing", "link");
@@ -74,8 +72,8 @@ scenario(
       klamm consume jobs --share-group workers --from-beginning --reject --max-messages 60`);
     await eventually(() => assert.equal(node.records("dlq.jobs").length, 60));
     await user.open("", node.url);
-    await user.sees("60 dead letters not sent back");
-    await user.click("workers", "link");
+    await user.sees("60 dead letters in dlq.jobs");
+    await page.getByRole("link", { name: "workers" }).first().click();
     await user.seesFigure("Waiting to be sent back", "60");
     await user.click("Send all back");
     await page.getByRole("dialog").getByText("60 messages to jobs").waitFor();
@@ -87,7 +85,7 @@ scenario(
     const again = node.records("jobs").map((it) => it.value);
     assert.deepEqual(again.slice(60).sort(), jobs.toSorted());
     await user.goTo("Overview");
-    await user.seesColumn("Groups that need attention", "Problem", ["Lagging"]);
+    await user.seesColumn("Problems of clients", "Problem", ["Lagging"]);
   }),
 );
 
@@ -120,6 +118,10 @@ scenario(
 
     node.shell("echo a | klamm produce audit --partition 0 && echo b | klamm produce audit --partition 1");
     await user.sees("2 messages");
+    await user.field("retention.ms").fill("1s");
+    await user.click("Save");
+    await user.sees("This deletes about 2 records of audit.");
+    await user.confirm("Cancel");
     await user.click("Empty topic");
     await user.field("Type audit to confirm").fill("audit");
     await user.confirm("Empty topic");

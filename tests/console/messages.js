@@ -137,6 +137,38 @@ scenario("job: export matches", async (user, page) => {
   assert.deepEqual(await caveats(page), ["The command also prints the messages that are not listed yet."]);
 });
 
+scenario("what is shown, found and downloaded is what was written", async (user, page) => {
+  const long = "x".repeat(5000);
+  node.fill("written", [
+    { key: "12E3", timestamp: START, value: `{"a.b":"\\u041c\\u0438\\u0440","price":19.90,"note":"${long}"}` },
+    { key: "1.10", timestamp: START + 1, value: '{"a.b":"KÖLN","price":-5,"note":"a;=1+1"}' },
+  ]);
+  await user.open("topics/written");
+  await user.sees('"Мир"');
+  for (const [by, name, typed, key] of [
+    ["Text", "", "мИР", "12E3"],
+    ["Text", "", "köln", "1.10"],
+    ["Field", "price", "19.9", "12E3"],
+  ]) {
+    await find(user, by, name, typed);
+    await listsAndPrints(user, [key]);
+  }
+  await find(user, "Field", "price", "< 0");
+  await user.seesColumn("Messages", "Key", ["1.10"]);
+
+  await user.open("topics/written");
+  await user.seesColumn("Messages", "Key", ["1.10", "12E3"]);
+  await user.click("Columns");
+  for (const name of ["a.b", "price", "note"]) await page.getByRole("dialog").getByRole("checkbox", { name }).check();
+  await user.confirm("Apply");
+  await user.seesColumn("Messages", '["a.b"]', ["KÖLN", "Мир"]);
+  const lines = (await download(user, "CSV")).text.trimEnd().split("\r\n");
+  assert.deepEqual(
+    lines.map((it) => it.split(",").slice(4, -1).join(" ")),
+    ['key "[""a.b""]" "price" "note"', `"'1.10" "KÖLN" -5 "a;'=1+1"`, `"'12E3" "Мир" "'19.90" "${long}"`],
+  );
+});
+
 scenario("a download can be cancelled, and saves nothing after an error", async (user, page) => {
   await user.open("topics/numbers");
   await user.sees("50 messages");

@@ -10,7 +10,7 @@ import "./events.js";
 import "./frame.js";
 import "./rules.js";
 import "./jobs.js";
-import "./attention.js";
+import "./problems.js";
 import "./commands.js";
 import "./read-only.js";
 import "./secured.js";

@@ -38,6 +38,7 @@ fn user_sees_only_what_its_rights_allow_and_no_content() {
     run("admin", "topic create salaries -c cleanup.policy=compact");
     secured::allow(&node, "alice", Write, Topic, "salaries");
     run("alice", "produce salaries");
+    run("alice", "produce salaries --key alice");
     run("alice", "consume salaries --from-beginning -e");
     run("mistyped", "topic list");
 

@@ -6,6 +6,7 @@ A source with exactly-once support writes each line once, whichever process is k
 
 from collections import Counter
 
+import doctor
 import topics
 from patience import eventually
 from program import WORK, Program
@@ -77,6 +78,7 @@ def standalone_restart() -> None:
     worker.program.start()
     worker.reaches(2 * LINES)
     worker.quiet()
+    doctor.finds_nothing(worker.name)
     worker.program.kill9()
     worker.file.grow(LINES)
     worker.program.start()

@@ -12,6 +12,7 @@ from collections import Counter, defaultdict
 from functools import partial
 from itertools import product
 
+import doctor
 import topics
 from confluent_kafka.admin import ResourceType
 from patience import eventually
@@ -210,6 +211,8 @@ def restored(shop: Shop) -> None:
     for share, lost in ((0.25, ()), (0.5, "a"), (0.75, "ab"), (1, ())):
         shop.order(int(ORDERS * share))
         shop.completes()
+        if share == 0.25:
+            doctor.finds_nothing(shop.name)
         shop.stop()
         if share < 1:
             for letter in lost:

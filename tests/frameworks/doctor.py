@@ -1,0 +1,18 @@
+"""A healthy application gets no finding from `klamm doctor`."""
+
+import json
+import os
+import subprocess
+
+from suite import equal
+from topics import BOOTSTRAP
+
+
+def finds_nothing(name: str) -> None:
+    """Other tests have harmed their applications on this broker, so only findings with this name count."""
+    if os.environ["BROKER"] != "klamm":
+        return
+    command = [os.environ["KLAMM"], "doctor", "--output", "json", "-b", BOOTSTRAP]
+    report = json.loads(subprocess.run(command, stdout=subprocess.PIPE, timeout=120).stdout)
+    about_clients = (it for it in report["findings"] if it["kind"] != "cluster")
+    equal([], [it for it in about_clients if name in str(it)], "the findings of klamm doctor")
