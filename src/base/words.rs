@@ -61,7 +61,8 @@ pub fn duration(ms: i64) -> String {
         seconds @ ..120 => plural(seconds, "second"),
         seconds @ ..7200 => plural(seconds / 60, "minute"),
         seconds @ ..172_800 => plural(seconds / 3600, "hour"),
-        seconds => plural(seconds / 86_400, "day"),
+        seconds @ ..63_072_000 => plural(seconds / 86_400, "day"),
+        seconds => plural(seconds / 31_536_000, "year"),
     }
 }
 

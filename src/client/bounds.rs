@@ -1,11 +1,15 @@
 //! The current first and end offsets of partitions.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::sleep;
 
 use crate::Client;
+use crate::cluster::Topics;
 use crate::offsets::{IsolationLevel, OffsetSpec, all_found};
 use klamm_base::ErrorCode;
-use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_base::ids::{BrokerId, Offset, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
 
 /// Offsets of a partition: `earliest ≤ latest`, and `latest` is the offset after the last readable
@@ -81,14 +85,42 @@ pub async fn known_bounds(
     client: &Client,
     partitions: impl IntoIterator<Item = TopicPartition>,
 ) -> Result<BTreeMap<TopicPartition, Bounds>, ClientError> {
-    let partitions = partitions.into_iter().map(|partition| (partition, ()));
-    let (led, _) = client.leaders_of(partitions).await?;
-    let led: Vec<_> = led
-        .into_values()
-        .flatten()
-        .map(|(partition, ())| partition)
-        .collect();
-    let ask = |spec| client.list_available_offsets(with(&led, spec));
+    let mut led = Vec::from_iter(partitions);
+    let mut retry = client.retry();
+    loop {
+        let (by_leader, _) = client.leaders_of(led.drain(..).map(|it| (it, ()))).await?;
+        let leaders = Vec::from_iter(by_leader.keys().copied());
+        led.extend(
+            by_leader
+                .into_values()
+                .flatten()
+                .map(|(partition, ())| partition),
+        );
+        let error = tokio::select! {
+            found = Box::pin(available_bounds(client, &led)) => return found,
+            error = Box::pin(first_fenced(client, &leaders)) => error,
+        };
+        retry.after(error).await?;
+    }
+}
+
+/// Ends when the cluster has given up on one of these nodes, which is long before a request to it times out.
+async fn first_fenced(client: &Client, nodes: &[BrokerId]) -> ClientError {
+    loop {
+        sleep(Duration::from_secs(1)).await;
+        if let Ok(metadata) = client.metadata(Topics::None, false).await
+            && let Some(id) = nodes.iter().find(|it| !metadata.brokers.contains_key(it))
+        {
+            return ClientError::refused(format!("node {id}"), ErrorCode::LeaderNotAvailable);
+        }
+    }
+}
+
+async fn available_bounds(
+    client: &Client,
+    led: &[TopicPartition],
+) -> Result<BTreeMap<TopicPartition, Bounds>, ClientError> {
+    let ask = |spec| client.list_available_offsets(with(led, spec));
     let (earliest, latest) = tokio::try_join!(ask(OffsetSpec::Earliest), ask(OffsetSpec::Latest))?;
     let both = earliest.into_iter().filter_map(|(partition, earliest)| {
         let earliest = earliest.ok()?.offset;

@@ -5,7 +5,7 @@
 use std::sync::{Arc, OnceLock};
 
 use crate::error::Error;
-use crate::node::{LentClient, Node};
+use crate::node::{CLIENT_ID, LentClient, Node};
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::{
@@ -69,8 +69,10 @@ impl Caller {
         login: Login,
         session_end: Option<Mono>,
     ) -> Arc<Self> {
+        let session = Session::of(node.broker().clone(), origin);
+        session.set_client_id(Some(CLIENT_ID));
         Arc::new(Self {
-            session: Session::of(node.broker().clone(), origin),
+            session,
             node,
             login,
             session_end,

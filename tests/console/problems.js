@@ -54,7 +54,8 @@ scenario(
     await user.open("", node.url);
     await user.seesColumn(TABLE, "Problem", ["Records rejected", "Deleted unread", "Lagging"]);
     await user.seesColumn(TABLE, "Subject", ["profiles", HOSTILE, HOSTILE]);
-    for (const finding of JSON.parse(node.shell("klamm doctor --output json")).findings) await user.sees(finding.message);
+    for (const finding of JSON.parse(node.shell("klamm doctor --output json")).findings)
+      await user.sees(finding.message);
     await user.click("profiles", "link");
     await user.seesColumn(TABLE, "Problem", ["Records rejected"]);
     await user.open("topics/orders", node.url);

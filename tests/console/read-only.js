@@ -17,7 +17,7 @@ scenario(
         klamm consume jobs --share-group workers --from-beginning --reject --max-messages 1`);
       await eventually(() => assert.equal(node.records("dlq.jobs").length, 1));
       for (const [screen, text] of [
-        ["", "1 dead letter not sent back"],
+        ["", "1 dead letter in dlq.jobs"],
         ["topics", "dlq.jobs"],
         ["new-topic", "This console is read-only"],
         ["topics/jobs/partitions", "End offset"],

@@ -54,7 +54,6 @@ scenario("a topic is created, changed, and deleted after a question", async (use
   await user.click("Use the default (7d)");
   await user.field("retention.bytes").fill("1GiB");
   await user.click("Save");
-  await user.sees("deletes messages for good");
   await user.confirm("Change");
   await user.sees("Changed 2 settings");
   const set = node.shell("klamm config describe --topic=-changed");

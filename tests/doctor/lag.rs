@@ -88,13 +88,22 @@ fn lag_is_complete_on_five_nodes_and_unknown_without_a_leader() {
         );
     }
 
-    cluster.nodes[4].stop();
+    let hanging = cluster.nodes[4].bootstrap();
+    let commands = ["a", "b", "c"].map(|group| format!("group describe {group}"));
+    let describe = commands
+        .iter()
+        .find(|it| !at.ok(it).contains(&hanging))
+        .unwrap();
+    cluster.nodes[4].pause();
+    assert!(at.ok(describe).contains("the lag in 1 partition"));
+    cluster.nodes[4].kill();
     wait_for(&cluster, 4, &[1; 4]);
     let described = at.ok("group describe a");
     assert!(
         described.contains("the lag in 1 partition") && described.contains("at least 4 hours"),
         "{described}"
     );
+    at.fails(0, "group list", &["unknown in 3 partitions"]);
     let ran = at.run("doctor");
     ran.failed(
         3,

@@ -9,6 +9,8 @@ use crate::cli::terminal::Terminal;
 use crate::http::secured;
 use crate::support::TestNode;
 use crate::support::everyday::topic_name;
+use crate::support::process::Launch;
+use crate::support::share::eventually;
 
 #[test]
 fn user_sees_only_what_its_rights_allow_and_no_content() {
@@ -90,4 +92,57 @@ fn noisy_client_hides_no_other_and_its_names_stay_text() {
         "doctor --topic profile --group none",
         &["\"profile\" does not exist", "\"none\" does not exist"],
     );
+}
+
+#[test]
+fn look_at_the_console_is_no_problem_and_the_advised_right_is_enough() {
+    let node = secured::node(&[]);
+    let at = Terminal::at(&node);
+    at.file("password", "secret");
+    let as_user = |user: &str, line: &str| {
+        format!("{line} --user {user} --password-file password --mechanism PLAIN")
+    };
+    at.ok_with("a\n", &as_user("admin", "produce orders"));
+    for page in ["status", "problems", "topics", "groups", "events"] {
+        secured::user(&node, "bob").get(&format!("/console/api/{page}"));
+    }
+    at.ok(&as_user("bob", "doctor"));
+    assert_eq!(
+        at.ok(&as_user("admin", "doctor")),
+        "No problems were found.\n"
+    );
+
+    let consume = as_user("bob", "consume orders --from-beginning -n 1");
+    assert_eq!(at.run(&consume).code, Some(1));
+    let list = at.ok(&as_user("admin", "doctor"));
+    let advised = list.split('`').nth(1).expect(&list);
+    at.ok(&as_user("admin", advised.trim_start_matches("klamm ")));
+    assert_eq!(at.ok(&consume), "a\n");
+}
+
+#[test]
+fn loss_is_listed_after_a_restart_until_its_group_is_deleted() {
+    let mut node = Launch::with(&["offsets.topic.num.partitions=1"])
+        .on_own_port()
+        .start();
+    let at = Terminal::of(node.bootstrap());
+    at.ok_with("a\nb\nc\n", "produce orders");
+    at.ok("group reset-offsets billing --topic orders --to-earliest --execute");
+    at.ok("topic delete-records orders --all");
+    eventually("the event", || {
+        at.ok("cluster events").contains("3 unread").then_some(())
+    });
+    at.ok("group reset-offsets billing --topic orders --to-latest --execute");
+    assert!(at.ok("doctor").contains("deleted 3 records"));
+    node.stop();
+    node.start_again();
+    assert!(
+        at.run("doctor --group billing")
+            .stdout
+            .contains("at least 3 records")
+    );
+    at.ok("group delete billing");
+    eventually("no finding", || {
+        (at.run("doctor").stdout == "No problems were found.\n").then_some(())
+    });
 }

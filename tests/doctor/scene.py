@@ -59,7 +59,9 @@ class Cluster(ExitStack):
         return [self.binary, *line.split(), "-b", self.plain]
 
     def klamm(self, line, text="", codes=(0,)):
-        done = subprocess.run(self.command(line), input=text, capture_output=True, text=True, timeout=PATIENCE)
+        done = subprocess.run(
+            self.command(line), input=text, capture_output=True, text=True, timeout=PATIENCE
+        )
         assert done.returncode in codes, f"klamm {line}: {done.stderr}"
         return done.stdout
 
@@ -150,8 +152,18 @@ class Scene(ExitStack):
 
         began = time.monotonic()
         try:
-            found = wait_for(f"{kind} with {wanted}", lambda: next(filter(matches, self.cluster.findings()), None), after + self.within)
+            found = wait_for(
+                f"{kind} with {wanted}",
+                lambda: next(filter(matches, self.cluster.findings()), None),
+                after + self.within,
+            )
         except AssertionError as error:
-            similar = [it for it in self.cluster.findings() if it["kind"] == kind or self.name in str(it)]
+            similar = [
+                it for it in self.cluster.findings() if it["kind"] == kind or self.name in str(it)
+            ]
             raise AssertionError(f"{error}; similar: {similar}") from None
-        print(f"{time.monotonic() - began:5.1f} s  {self.name}: {found['message']}\n", end="", flush=True)
+        print(
+            f"{time.monotonic() - began:5.1f} s  {self.name}: {found['message']}\n",
+            end="",
+            flush=True,
+        )

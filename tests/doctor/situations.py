@@ -55,7 +55,12 @@ def hanging_consumer(scene):
     scene.send(producer, 5)
     producer.abort_transaction(PATIENCE)
     for protocol in "classic", "consumer":
-        read = scene.member(group_id=f"healthy-{protocol}", client_id="healthy", group_protocol=protocol, auto_commit_interval_ms=100)
+        read = scene.member(
+            group_id=f"healthy-{protocol}",
+            client_id="healthy",
+            group_protocol=protocol,
+            auto_commit_interval_ms=100,
+        )
         wait_for("the committed records", lambda: len(read) == 3)
     read = scene.member(pause=600, auto_commit_interval_ms=100)
     wait_for("a record", lambda: read)
@@ -67,7 +72,9 @@ def hanging_consumer(scene):
 def slow_poll(scene):
     scene.klamm("topic create @")
     scene.send(count=100)
-    read = scene.member(pause=7.5, session_timeout_ms=6000, max_poll_interval_ms=6000, heartbeat_interval_ms=500)
+    read = scene.member(
+        pause=7.5, session_timeout_ms=6000, max_poll_interval_ms=6000, heartbeat_interval_ms=500
+    )
     wait_for("three returns", lambda: len(read) > 3)
     scene.expect("repeated_rebalances", 'client "@"', "max.poll.interval.ms")
 
@@ -99,7 +106,15 @@ def shared_group_id(scene):
     for count, topic in enumerate(("orders", "refunds"), 1):
         words = scene.cluster.plain, scene.name, f"{scene.name}-{topic}"
         modules = Path(__file__).parent.parent / "clients" / "node"
-        scene.process("node", "--input-type=commonjs", "--no-warnings", "-e", KAFKAJS_MEMBER, *words, cwd=modules)
+        scene.process(
+            "node",
+            "--input-type=commonjs",
+            "--no-warnings",
+            "-e",
+            KAFKAJS_MEMBER,
+            *words,
+            cwd=modules,
+        )
         scene.wait_for_members(count)
     scene.expect("unread_topic", "No member reads @-refunds", "group id")
 
@@ -138,6 +153,8 @@ def short_retention(scene):
     scene.member()
     scene.wait_for_members(1)
     scene.expect("offset_out_of_range", "@", "900 records")
+    assert "offset_out_of_range" in str(scene.cluster.doctor(f"--group {scene.name}"))
+    assert "offset_out_of_range" not in str(scene.cluster.doctor("--group another"))
     scene.expect("deleted_unread", "900 records of @")
     wait_for("its event", lambda: "900 unread" in scene.klamm("cluster events --group @"))
 
@@ -175,7 +192,9 @@ def mistyped_topic(scene):
     scene.expect("unknown_topic", 'client "@"', "Does it mean @s?")
     scene.expect("unknown_topic", "@", 'client "reader"')
     scene.klamm("topic create @")
-    wait_for("its end", lambda: "unknown_topic" not in str(scene.cluster.doctor(f"--topic {scene.name}")))
+    wait_for(
+        "its end", lambda: "unknown_topic" not in str(scene.cluster.doctor(f"--topic {scene.name}"))
+    )
 
 
 @situation
@@ -193,11 +212,19 @@ def wrong_security(scene):
     cluster = scene.cluster
     for config, kind, words in [
         (login(scene, "confidential"), "login_failed", "password"),
-        (login(scene, "secret") | {"bootstrap_servers": cluster.plain}, "login_failed", "=PLAINTEXT"),
+        (
+            login(scene, "secret") | {"bootstrap_servers": cluster.plain},
+            "login_failed",
+            "=PLAINTEXT",
+        ),
         ({"bootstrap_servers": cluster.sasl}, "connection_refused", "=SASL_PLAINTEXT in"),
         ({"security_protocol": "SSL"}, "connection_refused", "the client uses TLS"),
         ({"bootstrap_servers": cluster.tls}, "connection_refused", "does not use TLS"),
-        ({"bootstrap_servers": cluster.tls, "security_protocol": "SSL"}, "connection_refused", "must trust"),
+        (
+            {"bootstrap_servers": cluster.tls, "security_protocol": "SSL"},
+            "connection_refused",
+            "must trust",
+        ),
     ]:
         producer = scene.producer(**config)
         producer.produce(scene.name)
@@ -276,7 +303,9 @@ def deletion_at_a_terminal(scene):
         screen, terminal = os.openpty()
         os.write(screen, answer)
         command = scene.cluster.command(line.replace("@", scene.name))
-        done = subprocess.run(command, stdin=terminal, stdout=terminal, stderr=terminal, timeout=PATIENCE)
+        done = subprocess.run(
+            command, stdin=terminal, stdout=terminal, stderr=terminal, timeout=PATIENCE
+        )
         os.close(terminal)
         shown = b""
         with suppress(OSError):

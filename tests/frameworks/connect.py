@@ -174,6 +174,7 @@ def distributed_restart() -> None:
     shared = Shared("all-restart")
     shared.grow(LINES)
     shared.delivers()
+    doctor.finds_nothing("all-restart")
     first = shared.names[0]
     config = shared.workers.ask("GET", f"/connectors/{first}/config")
     shared.workers.stop()

@@ -128,6 +128,9 @@ pub struct Event {
     /// A subject of the schema registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
+    /// The number of records that were deleted unread.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records: Option<i64>,
     pub by: Option<Actor>,
 }
 
@@ -149,6 +152,7 @@ impl Event {
             topics: Topics::default(),
             group: None,
             subject: None,
+            records: None,
             by: None,
         }
     }

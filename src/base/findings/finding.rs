@@ -47,6 +47,13 @@ pub enum Kind {
     Unknown,
 }
 
+impl Kind {
+    /// Whether it can harm any group that reads its topic. A fetch does not name its group.
+    pub fn concerns_readers(self) -> bool {
+        matches!(self, Self::OpenTransaction | Self::OffsetOutOfRange)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ClientName {
     /// Empty before its first request.
@@ -268,13 +275,13 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// An open transaction matches every group, because only the group's coordinator knows its topics.
+    /// What concerns the readers of a topic matches every group, because only the group's coordinator knows its topics.
     pub fn matches(&self, finding: &Finding) -> bool {
         let is_named = |wanted: &Option<String>, name: &Option<String>| {
             wanted.is_none() || wanted.as_deref().map(shortened) == *name
         };
         is_named(&self.topic, &finding.topic)
-            && (is_named(&self.group, &finding.group) || finding.kind == Kind::OpenTransaction)
+            && (is_named(&self.group, &finding.group) || finding.kind.concerns_readers())
     }
 }
 

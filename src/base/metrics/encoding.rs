@@ -148,8 +148,9 @@ impl Text {
         };
         let mut separator = '{';
         let mut label = |name: &str, value: &dyn Display| {
-            let separator = std::mem::replace(&mut separator, ',');
-            write!(out, "{separator}{name}=\"{value}\"")
+            out.push(std::mem::replace(&mut separator, ','));
+            out.push_str(name);
+            write!(out, "=\"{value}\"")
         };
         first
             .into_iter()
@@ -168,6 +169,9 @@ struct Escaped<'a>(&'a str);
 
 impl Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.0.bytes().any(|it| matches!(it, b'\\' | b'"' | b'\n')) {
+            return f.write_str(self.0);
+        }
         self.0.chars().try_for_each(|char| match char {
             '\\' | '"' => write!(f, "\\{char}"),
             '\n' => f.write_str("\\n"),

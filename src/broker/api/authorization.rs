@@ -74,7 +74,7 @@ impl Session {
             broker
                 .access
                 .log_denial(now, who, operation, (kind, name), verdict.by);
-            if !(self.is_tool() && matches!(operation, Describe | DescribeConfigs)) {
+            if !self.is_trying_out(operation, kind) {
                 let is_by_rule = matches!(verdict.by, Rule::Acl(_));
                 self.report(denied(self.principal(), operation, kind, name, is_by_rule));
             }

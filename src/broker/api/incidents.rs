@@ -8,10 +8,12 @@ use crate::doctor::causes::subject::Subject;
 use klamm_base::ErrorCode;
 use klamm_base::config::listeners::Protocol;
 use klamm_base::findings::{ClientName, Finding};
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_network::peer::handshake::CLIENT_IDS;
 
+const COMMAND: &str = "klamm-cli";
 /// The beginnings of the client ids of klamm's commands, HTTP interfaces and links, and of Kafka's tools.
-const TOOLS: [&str; 4] = ["klamm-cli", "klamm-http", "klamm-link", "adminclient-"];
+const TOOLS: [&str; 4] = [COMMAND, "klamm-http", "klamm-link", "adminclient-"];
 
 impl Session {
     /// Nodes are no clients. Their problems are in the status.
@@ -31,6 +33,16 @@ impl Session {
     /// A tool tries out what exists and what it may see, and tells its user the result.
     pub(super) fn is_tool(&self) -> bool {
         TOOLS.iter().any(|it| self.client_id().starts_with(it))
+    }
+
+    /// Whether a tool can do without this right. A command needs the topics and groups that its user names.
+    pub(super) fn is_trying_out(&self, operation: AclOperation, kind: AclResourceType) -> bool {
+        let is_needed = self.client_id() == COMMAND && kind != AclResourceType::Cluster;
+        match operation {
+            AclOperation::Describe => self.is_tool() && !is_needed,
+            AclOperation::DescribeConfigs => self.is_tool(),
+            _ => false,
+        }
     }
 
     pub(crate) fn report_closing(&self, why: Closing, cause: &str) {

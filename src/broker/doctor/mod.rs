@@ -15,6 +15,7 @@
 pub(crate) mod causes;
 mod leaders;
 mod log_limit;
+pub(crate) mod losses;
 mod reading;
 pub mod rounds;
 mod rules;

@@ -8,10 +8,9 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::losses::event_of;
 use crate::Broker;
-use klamm_base::events::{self, Event};
-use klamm_base::findings::{Filter, Finding, Kind};
-use klamm_base::words::plural;
+use klamm_base::findings::{Filter, Finding};
 
 const PAUSE: Duration = Duration::from_secs(3);
 /// The pause grows with the groups, members and offsets, so that the rounds take a constant share of a core.
@@ -47,19 +46,4 @@ pub async fn run(broker: Arc<Broker>, stop: CancellationToken) {
         }
     };
     stop.run_until_cancelled(rounds).await;
-}
-
-/// The record of a loss must outlast this process.
-fn event_of(finding: &Finding) -> Option<Event> {
-    if finding.kind != Kind::DeletedUnread {
-        return None;
-    }
-    let message = format!(
-        "The group has lost {} to a deletion.",
-        plural(finding.count, "unread record")
-    );
-    let mut event =
-        Event::new(events::Kind::DeletedUnread, message).group(finding.group.as_deref()?);
-    event.topics.add(finding.topic.as_deref()?, None);
-    Some(event)
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::losses;
 use super::track::{Track, TrackedGroup, TrackedTopic};
 use klamm_base::findings::{Finding, Kind};
 use klamm_base::lag::Age;
@@ -49,25 +50,13 @@ impl TrackedGroup {
             let backlog = Backlog::of(self, topic, now);
             let expiry = backlog.as_ref().and_then(Backlog::expiry);
             let slowness = backlog.and_then(|it| it.stuck().or_else(|| it.lagging()));
-            let all = [loss(topic), expiry, slowness].into_iter().flatten();
+            let loss = topic
+                .loss
+                .map(|(count, _)| losses::finding(&topic.name, count, ""));
+            let all = [loss, expiry, slowness].into_iter().flatten();
             all.map(|it| it.group(&self.id).topic(&topic.name))
         })
     }
-}
-
-fn loss(topic: &TrackedTopic) -> Option<Finding> {
-    let (count, _) = topic.loss?;
-    let name = &topic.name;
-    let cause = format!(
-        "Retention or a user deleted {} of {name} before this group had read {}.",
-        plural(count, "record"),
-        if count == 1 { "it" } else { "them" }
-    );
-    let advice = format!(
-        "Keep records for longer than the group can fall behind: raise retention.ms or retention.bytes. `klamm cluster events --topic {}` shows changes and deletions by users.",
-        argument(name, "TOPIC")
-    );
-    Some(Finding::new(Kind::DeletedUnread, cause, advice).count(count))
 }
 
 /// The records of one topic that wait for a group.
@@ -134,7 +123,7 @@ impl<'a> Backlog<'a> {
             self.unread()
         );
         let advice = format!(
-            "A consumer may fail at that record, hang, or never commit: check its log. `klamm consume {} --partition {} --offset {} --max-messages 1` shows the record.",
+            "A consumer may fail at that record, hang, or commit rarely or never: check its log. `klamm consume {} --partition {} --offset {} --max-messages 1` shows the record.",
             argument(&self.topic.name, "TOPIC"),
             track.partition,
             track.next

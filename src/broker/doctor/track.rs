@@ -15,7 +15,7 @@ use klamm_protocol::doctor::{LogFacts, NextRecord};
 /// A member may have read deleted records, and commits them within this time.
 const COMMIT_TIME: Duration = Duration::from_secs(6);
 /// A loss is reported for this time after it has last grown.
-const LOSS_KEPT: Duration = Duration::from_secs(86_400);
+pub const LOSS_KEPT: Duration = Duration::from_secs(86_400);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Now {

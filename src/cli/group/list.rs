@@ -13,8 +13,9 @@ use klamm_base::ErrorCode;
 use klamm_client::Client;
 use klamm_client::bounds::known_bounds;
 use klamm_client::group::admin::ListedGroup;
-use klamm_client::group::lag::{progress, total};
+use klamm_client::group::lag::{progress, total, unknown};
 use klamm_client::name::NameOrPattern;
+use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
 
 /// Groups whose offsets are requested at the same time.
@@ -135,6 +136,7 @@ async fn readers_of(client: &Client, topic: &str, rows: Vec<Row>) -> Result<Vec<
     });
     let described: Vec<_> = stream::iter(described).buffered(AT_ONCE).collect().await;
     let mut readers = Vec::new();
+    let mut unknown_partitions = 0;
     for (row, offsets) in rows.into_iter().zip(described) {
         let mut offsets = match offsets {
             Err(ClientError::Refused {
@@ -148,10 +150,12 @@ async fn readers_of(client: &Client, topic: &str, rows: Vec<Row>) -> Result<Vec<
         };
         offsets.retain(|it| it.topic == topic);
         if !offsets.is_empty() {
+            unknown_partitions += unknown(&offsets);
             let lag = total(&offsets);
             readers.push(Row { lag, ..row });
         }
     }
+    warn_of_unknown(unknown_partitions);
     Ok(readers)
 }
 
@@ -166,10 +170,23 @@ async fn lags<'a>(
     let offsets: Vec<_> = stream::iter(offsets).buffered(AT_ONCE).collect().await;
     let partitions: BTreeSet<_> = offsets.iter().flat_map(BTreeMap::keys).cloned().collect();
     let bounds = known_bounds(client, partitions).await?;
-    let lags = offsets
-        .iter()
-        .map(|committed| total(&progress(&[], committed, &bounds)));
-    Ok(lags.collect())
+    let mut unknown_partitions = 0;
+    let lags = Vec::from_iter(offsets.iter().map(|committed| {
+        let rows = progress(&[], committed, &bounds);
+        unknown_partitions += unknown(&rows);
+        total(&rows)
+    }));
+    warn_of_unknown(unknown_partitions);
+    Ok(lags)
+}
+
+fn warn_of_unknown(partitions: usize) {
+    if partitions > 0 {
+        let partitions = plural(partitions as i64, "partition");
+        note(format!(
+            "warning: the lag is unknown in {partitions}, so it may be higher; `klamm doctor` says why"
+        ));
+    }
 }
 
 fn table(rows: &[Row]) -> String {

@@ -85,7 +85,7 @@ impl Diagnosis {
             finding.topic.as_ref().is_some_and(|it| topics.contains(it))
         };
         match finding.kind {
-            Kind::OpenTransaction if self.filter.group.is_some() => {
+            kind if kind.concerns_readers() && self.filter.group.is_some() => {
                 self.group_topics.as_ref().is_some_and(is_in)
             }
             Kind::UnknownTopic if is_in(&self.existing_topics) => false,

@@ -8,6 +8,7 @@ use crate::Client;
 use crate::coordinator::Coordinated;
 use crate::every_node::ask_node;
 use crate::group::lag::Progress;
+use klamm_base::findings::Filter;
 use klamm_base::ids::TopicPartition;
 use klamm_base::lag::Age;
 use klamm_protocol::doctor::{DescribeProblemsRequest, WaitingPartition};
@@ -52,7 +53,10 @@ impl Client {
         response.group_topics.as_ref()?;
         let waiting = std::mem::take(&mut response.waiting).into_iter();
         let waiting = waiting.map(|it| (TopicPartition::new(it.topic.as_str(), it.partition), it));
-        let mut diagnosis = Diagnosis::default();
+        let mut diagnosis = Diagnosis::new(Filter {
+            topic: None,
+            group: Some(group.to_owned()),
+        });
         diagnosis.add(response);
         let mut report = diagnosis.into_report();
         report.shorten();

@@ -256,8 +256,8 @@ impl Union {
             let it = &types[branch.id];
             let looks_named = matches!(&it.kind, Kind::Record(record)
                 if matches!(&record.fields[..], [only] if self.positions.contains_key(&only.name)));
-            branch.bare =
-                !(looks_named || (has_string && it.is_raw_bytes())) && !taken.contains(&it.shape());
+            let is_taken = taken.contains(&it.shape()) || (has_string && it.is_raw_bytes());
+            branch.bare = !looks_named && !is_taken;
             taken.extend(branch.bare.then(|| it.shape()));
         }
     }

@@ -6,6 +6,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
+use crate::doctor::losses;
 use crate::doctor::track::{TrackedGroup, TrackedTopic};
 use klamm_base::ErrorCode;
 use klamm_base::findings::{Filter, Finding, Kind, sort_quiet_first};
@@ -63,9 +64,15 @@ async fn describe(
     response.is_incomplete = survey.is_incomplete || transactions.is_none();
     response.may_describe_cluster = session.may_on_cluster(Describe);
 
-    let states = survey
-        .findings
+    // The console asks the coordinators of many groups in a row, and the events must be sorted each time.
+    let events = if request.is_for_coordinator {
+        Vec::new()
+    } else {
+        broker.events().newest_first()
+    };
+    let states = losses::recorded(&events, &broker.metadata.image(), response.now)
         .into_iter()
+        .chain(survey.findings)
         .chain(transactions.unwrap_or_default());
     let all = states
         .filter(|it| filter.matches(it))

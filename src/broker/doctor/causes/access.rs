@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use klamm_base::config::listeners::Protocol;
 use klamm_base::findings::{Finding, Kind};
-use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::metadata::access::AclOperation::{self, Describe, Read, Write};
+use klamm_base::metadata::access::AclResourceType;
 use klamm_base::words::argument;
 use klamm_network::security::Principal;
 
@@ -40,13 +41,18 @@ pub fn closed(why: Closing, cause: &str, protocol: Protocol) -> Finding {
             "Reuse producers and consumers, instead of creating one for each task. `klamm cluster connections` lists the open connections."
         }
     };
+    // The errors of TLS are worded for both ends of a connection.
+    let cause = cause
+        .replace("the other side", "the client")
+        .replace("of this one", "of the broker");
     Finding::new(Kind::ConnectionRefused, cause, advice)
 }
 
 fn use_protocol(protocol: Protocol) -> String {
     format!(
-        "Set security.protocol={} in the client, or connect to the port of another listener.",
-        protocol.name()
+        "Set security.protocol={} in the client, or connect to the port of another listener. A URL for this one begins with {}.",
+        protocol.name(),
+        if protocol.has_tls() { "https" } else { "http" }
     )
 }
 
@@ -88,15 +94,29 @@ pub fn denied(
         AclResourceType::User | AclResourceType::DelegationToken => "RESOURCE".to_owned(),
         _ => format!("--{} {}", option(kind.name()), argument(name, "NAME")),
     };
-    let rule = format!(
-        "{} {} {resource}",
-        argument(principal.name(), "USER"),
-        option(operation.name())
-    );
-    let advice = if is_by_rule {
-        format!("An ACL denies it; `klamm acl why {rule}` shows which.")
-    } else {
-        format!("If the client should have it, an administrator can run `klamm acl allow {rule}`.")
+    let user = argument(principal.name(), "USER");
+    let rule = |operation: AclOperation| format!("{user} {} {resource}", option(operation.name()));
+    let allow = |operation| {
+        format!(
+            "an administrator can run `klamm acl allow {}`",
+            rule(operation)
+        )
+    };
+    // A client without any right fails at Describe, which alone would not help it.
+    let advice = match (operation, kind) {
+        _ if is_by_rule => format!(
+            "An ACL denies it; `klamm acl why {}` shows which.",
+            rule(operation)
+        ),
+        (Describe, AclResourceType::Topic) => format!(
+            "For a consumer, {}. A producer needs write instead.",
+            allow(Read)
+        ),
+        (Describe, AclResourceType::Group) => format!("For a consumer, {}.", allow(Read)),
+        (Describe, AclResourceType::TransactionalId) => {
+            format!("For a producer, {}.", allow(Write))
+        }
+        _ => format!("If the client should have it, {}.", allow(operation)),
     };
     let finding = Finding::new(Kind::RequestDenied, cause, advice);
     match kind {

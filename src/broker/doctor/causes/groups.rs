@@ -8,7 +8,7 @@ use klamm_base::findings::{Finding, Kind};
 use klamm_base::words::argument;
 use klamm_network::connection::kafka_name;
 
-const POLL_SOONER: &str = "If the work between two polls is slow, raise max.poll.interval.ms or lower max.poll.records. If the process or its network pauses, raise session.timeout.ms.";
+const POLL_SOONER: &str = "If the work between two polls is slow, raise max.poll.interval.ms or lower max.poll.records. If the process or its network pauses, raise session.timeout.ms. In KafkaJS, raise sessionTimeout for both.";
 const OTHER_TYPE: &str = "a group of another type has this id";
 const OWN_GROUP: &str = "Give each application its own group.id.";
 const SAME_INSTANCE: &str = "another consumer uses the same group.instance.id";
@@ -58,7 +58,7 @@ pub fn refused_join(
         ),
         (InconsistentGroupProtocol, Some(offer)) if offer.protocol_type == "consumer" => refused(
             &format!(
-                "it has no assignor in common with the group, or that is no consumer group. It offers {}",
+                "the group uses none of the client's assignors ({}), or is not a consumer group",
                 offer.assignors.join(", ")
             ),
             &format!(
@@ -99,7 +99,10 @@ pub fn refused_join(
 pub fn refused_heartbeat(code: ErrorCode) -> Option<Finding> {
     let (cause, advice) = match code {
         FencedInstanceId => (SAME_INSTANCE, OWN_INSTANCE),
-        UnknownMemberId => ("it missed its heartbeats or a rebalance", POLL_SOONER),
+        UnknownMemberId => (
+            "the client missed its heartbeats or a rebalance",
+            POLL_SOONER,
+        ),
         _ => return None,
     };
     Some(Finding::new(Kind::MemberRemoved, cause, advice))
@@ -107,7 +110,7 @@ pub fn refused_heartbeat(code: ErrorCode) -> Option<Finding> {
 
 /// `reason` is the one that a leaving member gives (KIP-800).
 pub fn left(reason: &str) -> Option<Finding> {
-    let cause = "it did not poll within max.poll.interval.ms";
+    let cause = "the client did not poll within max.poll.interval.ms";
     let advice = "Raise max.poll.interval.ms, or lower max.poll.records.";
     reason
         .contains("poll timeout")

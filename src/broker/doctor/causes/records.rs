@@ -40,11 +40,16 @@ impl Rejection<'_> {
             return Some(finding.topic(self.topic));
         }
         let mut finding = self.cause()?;
+        let records = self.header.map_or(1, |it| it.record_count.max(1));
         if self.is_silent {
             finding.cause += ". With acks=0, the client gets no error";
             finding.threshold = None;
+        } else if self.refusal.code.is_retriable() {
+            finding.cause += ". Producers try again, and each attempt counts here";
+        } else if self.refusal.code == MessageTooLarge && records > 1 {
+            finding.cause +=
+                ". Java's producer tries again with smaller batches, and each attempt counts here";
         }
-        let records = self.header.map_or(1, |it| it.record_count.max(1));
         Some(finding.topic(self.topic).count(records))
     }
 
@@ -108,7 +113,7 @@ impl Rejection<'_> {
             )
             .only_from(PASSING_RECORDS),
             KafkaStorageError | NotEnoughReplicas => rejected(&told(), "`klamm cluster status` says what to do."),
-            RequestTimedOut if !message.is_empty() => rejected(&told(), "Producers try again until their delivery.timeout.ms.").only_from(PASSING_RECORDS),
+            RequestTimedOut if !message.is_empty() => rejected(&told(), "The records are lost if this lasts for the client's delivery.timeout.ms.").only_from(PASSING_RECORDS),
             PolicyViolation | InvalidTopicException => rejected(&told(), "Write to another topic."),
             InvalidRequiredAcks => rejected("its acks is invalid", "Set acks to 0, 1 or all. Transactions need all."),
             InvalidRecord | CorruptMessage | UnsupportedCompressionType | UnsupportedForMessageFormat => {
