@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::Broker;
 use klamm_base::ids::{BrokerId, Offset, TopicId};
 use klamm_protocol::doctor::{
-    FindUnreadRequest, FindUnreadResponse, LogFacts, NextRecord, SINCE_LEVEL, WantedPartition,
+    FindUnreadRequest, FindUnreadResponse, LogFacts, SINCE_LEVEL, WantedPartition,
 };
 use klamm_protocol::fields::ByTopic;
 use klamm_protocol::peer::{Purpose, VERSION};
@@ -23,17 +23,10 @@ pub type Questions = BTreeMap<TopicId, BTreeMap<i32, Question>>;
 
 #[derive(Default)]
 pub struct Question {
-    /// The offsets whose next records are wanted.
+    /// The offsets whose next records are wanted. They are sorted when the leader is asked.
     pub offsets: Vec<Offset>,
     /// The answer of the leader.
     pub log: Option<LogFacts>,
-}
-
-impl Question {
-    pub fn next_record(&self, offset: Offset) -> Option<&NextRecord> {
-        let at = self.offsets.binary_search(&offset).ok()?;
-        self.log.as_ref()?.next_records.get(at)
-    }
 }
 
 impl Broker {

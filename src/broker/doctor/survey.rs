@@ -1,6 +1,6 @@
 //! Finds out how far the groups of this node have read. Metrics, findings and `klamm group describe` all use it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
@@ -8,20 +8,18 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::leaders::Questions;
-use super::track::{Now, TrackedGroup};
+use super::track::{Now, Track, TrackedGroup};
 use crate::Broker;
 use klamm_base::findings::Finding;
 use klamm_base::metrics::groups::GroupGauges;
-use klamm_coordinator::group::facts::Inquiry;
+use klamm_coordinator::group::facts::{GroupFacts, Inquiry};
 
 /// Most searches for findings in all groups at the same time. Each holds a copy of all offsets.
 const AT_ONCE: usize = 4;
 
-type ByGroup = HashMap<Arc<str>, Arc<TrackedGroup>>;
-
 pub struct Surveys {
     /// The result of the last survey of each group.
-    last: Mutex<ByGroup>,
+    last: Mutex<HashMap<Arc<str>, Arc<TrackedGroup>>>,
     turns: Semaphore,
 }
 
@@ -74,71 +72,107 @@ impl Broker {
             is_incomplete: census.is_incomplete,
             ..Survey::default()
         };
-        let now = self.clock.mono();
-        let groups = census.groups.into_iter().map(|mut facts| {
+        for facts in &mut census.groups {
             survey.findings.append(&mut facts.findings);
             survey.subscribed.append(&mut facts.subscribed);
-            let previous = surveys.last.lock().get(&facts.id).cloned();
-            TrackedGroup::new(facts, previous.as_deref(), now)
+        }
+        // Groups that are near each other then find their answers in the processor's cache.
+        census.groups.sort_by_cached_key(|it| {
+            it.topics
+                .first()
+                .map(|it| (it.id, it.positions.first().map(|it| it.offset)))
         });
-        let mut groups: Vec<TrackedGroup> = groups.collect();
         // Only the first answers show which of the known records were deleted.
-        if self.observe_logs(&mut groups).await {
-            self.observe_logs(&mut groups).await;
+        for _ in 0..2 {
+            survey.groups.clear();
+            let mut questions = surveys.questions(&census.groups);
+            self.ask_leaders(&mut questions).await;
+            let now = Now {
+                mono: self.clock.mono(),
+                wall_ms: self.record_time(),
+            };
+            let mut is_outdated = false;
+            for facts in &census.groups {
+                let mut last = surveys.last.lock();
+                let previous = last.remove(&facts.id).map(Arc::unwrap_or_clone);
+                let mut group = TrackedGroup::new(facts, previous, now.mono);
+                is_outdated |= apply_answers(&mut group, &questions, now);
+                let group = Arc::new(group);
+                last.insert(facts.id.clone(), group.clone());
+                survey.groups.push(group);
+            }
+            if !is_outdated {
+                break;
+            }
+        }
+        if is_of_all && !survey.is_incomplete {
+            surveys.keep_only(&census.groups);
         }
         if wants_findings {
-            let all = survey
+            let (now, time) = (self.clock.mono(), self.clock.wall_ms());
+            let of_progress = survey.groups.iter().flat_map(|it| it.findings(now));
+            survey.findings = survey
                 .findings
                 .into_iter()
-                .chain(groups.iter().flat_map(|it| it.findings(now)));
-            let time = self.clock.wall_ms();
-            survey.findings = all.map(|it| it.at(time)).collect();
-        }
-        survey.groups = groups.into_iter().map(Arc::new).collect();
-        let entries = survey.groups.iter().map(|it| (it.id.clone(), it.clone()));
-        if is_of_all && !survey.is_incomplete {
-            let all: ByGroup = entries.collect();
-            let _freed_without_the_lock = std::mem::replace(&mut *surveys.last.lock(), all);
-        } else {
-            surveys.last.lock().extend(entries);
+                .chain(of_progress)
+                .map(|it| it.at(time))
+                .collect();
         }
         survey
     }
+}
 
-    /// Returns whether some records must be looked up again.
-    async fn observe_logs(self: &Arc<Self>, groups: &mut [TrackedGroup]) -> bool {
+impl Surveys {
+    /// The next record of a group that has not moved is usually known.
+    fn questions(&self, groups: &[GroupFacts]) -> Questions {
         let mut questions = Questions::new();
-        for topic in groups.iter().flat_map(|it| &it.topics) {
-            let partitions = questions.entry(topic.id).or_default();
-            for track in &topic.tracks {
-                partitions
-                    .entry(track.partition)
-                    .or_default()
-                    .offsets
-                    .extend(track.wanted_offset());
-            }
-        }
-        self.ask_leaders(&mut questions).await;
-        let now = Now {
-            mono: self.clock.mono(),
-            wall_ms: self.record_time(),
-        };
-        let mut is_outdated = false;
-        for group in groups {
-            for topic in &mut group.topics {
-                let partitions = &questions[&topic.id];
-                for at in 0..topic.tracks.len() {
-                    let track = &topic.tracks[at];
-                    let question = &partitions[&track.partition];
-                    if let Some(log) = &question.log {
-                        let found = track
-                            .wanted_offset()
-                            .and_then(|it| question.next_record(it));
-                        is_outdated |= topic.observe(at, log, found, group.members > 0, now);
-                    }
+        for facts in groups {
+            let last = self.last.lock();
+            let mut known = last.get(&facts.id).into_iter().flat_map(|it| &it.topics);
+            for topic in &facts.topics {
+                let known = known.next().filter(|it| it.id == topic.id);
+                let partitions = questions.entry(topic.id).or_default();
+                for (at, position) in topic.positions.iter().enumerate() {
+                    let track = known
+                        .and_then(|it| it.tracks.get(at))
+                        .filter(|it| it.is_at(position));
+                    let wanted = track.map_or(position.offset, Track::wanted_offset);
+                    partitions
+                        .entry(position.partition)
+                        .or_default()
+                        .offsets
+                        .extend(wanted);
                 }
             }
         }
-        is_outdated
+        questions
     }
+
+    fn keep_only(&self, groups: &[GroupFacts]) {
+        if self.last.lock().len() > groups.len() {
+            let ids: HashSet<&Arc<str>> = groups.iter().map(|it| &it.id).collect();
+            self.last.lock().retain(|id, _| ids.contains(id));
+        }
+    }
+}
+
+/// Returns whether some records must be looked up again.
+fn apply_answers(group: &mut TrackedGroup, questions: &Questions, now: Now) -> bool {
+    let mut is_outdated = false;
+    for topic in &mut group.topics {
+        let partitions = &questions[&topic.id];
+        for at in 0..topic.tracks.len() {
+            let track = &topic.tracks[at];
+            let question = &partitions[&track.partition];
+            let Some(log) = &question.log else { continue };
+            let place = track
+                .wanted_offset()
+                .map(|it| question.offsets.binary_search(&it));
+            // The track has changed since the question, for example in another survey.
+            is_outdated |= matches!(place, Some(Err(_)));
+            let found = place.and_then(|it| log.next_records.get(it.ok()?));
+            is_outdated |= topic.observe(at, log, found, group.members > 0, now);
+        }
+    }
+    is_outdated
 }

@@ -83,7 +83,7 @@ impl World {
             subscribed: Vec::new(),
             findings: Vec::new(),
         };
-        let mut group = TrackedGroup::new(facts, self.group.as_ref(), now.mono);
+        let mut group = TrackedGroup::new(&facts, self.group.take(), now.mono);
         self.log.high_watermark = self.records.len() as i64;
         self.log.last_stable_offset = self.log.high_watermark;
         let topic = &mut group.topics[0];

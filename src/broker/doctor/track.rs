@@ -2,6 +2,7 @@
 //!
 //! Waiting times are measured here, and not taken from records. Their timestamps may be the times of old events.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use klamm_base::ids::{Offset, TimestampMs, TopicId};
 use klamm_base::lag::{Age, lag};
 use klamm_base::metrics::groups::{CommittedOffset, GroupGauges, GroupState, TopicOffsets};
 use klamm_base::time::Mono;
-use klamm_coordinator::group::facts::{GroupFacts, Position, Readers};
+use klamm_coordinator::group::facts::{GroupFacts, Position, Readers, TopicPositions};
 use klamm_protocol::doctor::{LogFacts, NextRecord};
 
 /// A member may have read deleted records, and commits them within this time.
@@ -33,7 +34,6 @@ pub struct TrackedGroup {
     pub moved_at: Option<Mono>,
     /// The longest time for which it has let records wait between two commits.
     pub pause: Duration,
-    /// Sorted by name.
     pub topics: Vec<TrackedTopic>,
 }
 
@@ -86,63 +86,49 @@ pub struct Track {
 }
 
 impl TrackedGroup {
-    /// Continues the previous survey with new positions.
-    pub fn new(facts: GroupFacts, previous: Option<&Self>, now: Mono) -> Self {
-        let has_started = facts.members > 0 && previous.is_some_and(|it| it.members == 0);
-        let mut group = Self {
-            id: facts.id,
-            state: facts.state,
-            members: facts.members,
-            readers: facts.readers,
-            moved_at: previous.and_then(|it| it.moved_at),
-            pause: previous
-                .filter(|_| !has_started)
-                .map_or(Duration::ZERO, |it| it.pause),
-            topics: Vec::with_capacity(facts.topics.len()),
-        };
-        for topic in facts.topics {
-            let earlier = previous
-                .and_then(|it| it.topic(&topic.name))
-                .filter(|it| it.id == topic.id);
-            let mut earlier_tracks = earlier.iter().flat_map(|it| &it.tracks).peekable();
-            let tracks = topic.positions.iter().map(|position| {
-                while earlier_tracks
-                    .next_if(|it| it.partition < position.partition)
-                    .is_some()
-                {}
-                let Some(earlier) = earlier_tracks.next_if(|it| it.partition == position.partition)
-                else {
-                    return Track::new(position);
-                };
-                let mut track = earlier.clone();
+    /// Continues the previous survey with new positions, in its memory.
+    pub fn new(facts: &GroupFacts, previous: Option<Self>, now: Mono) -> Self {
+        let has_started = facts.members > 0 && previous.as_ref().is_some_and(|it| it.members == 0);
+        let (mut moved_at, mut pause, mut topics) = previous
+            .map(|it| (it.moved_at, it.pause, it.topics))
+            .unwrap_or_default();
+        align(
+            &mut topics,
+            &facts.topics,
+            |it| it.id,
+            |it| it.id,
+            TrackedTopic::new,
+        );
+        for (topic, new) in topics.iter_mut().zip(&facts.topics) {
+            topic.is_wanted = new.is_wanted;
+            topic.loss.take_if(|(_, at)| now.since(*at) >= LOSS_KEPT);
+            align(
+                &mut topic.tracks,
+                &new.positions,
+                |it| it.partition,
+                |it| it.partition,
+                Track::new,
+            );
+            for (track, position) in topic.tracks.iter_mut().zip(&new.positions) {
                 // New members are not to blame for the time before them.
                 if has_started {
                     track.stop_waiting();
                 }
-                if let Some(pause) = track.move_to(position, now) {
-                    group.moved_at = Some(now);
-                    group.pause = group.pause.max(pause);
+                if let Some(waited) = track.move_to(position, now) {
+                    moved_at = Some(now);
+                    pause = pause.max(waited);
                 }
-                track
-            });
-            let tracks = tracks.collect();
-            group.topics.push(TrackedTopic {
-                id: topic.id,
-                name: topic.name,
-                is_wanted: topic.is_wanted,
-                retention_ms: None,
-                loss: earlier
-                    .and_then(|it| it.loss)
-                    .filter(|(_, at)| now.since(*at) < LOSS_KEPT),
-                tracks,
-            });
+            }
         }
-        group
-    }
-
-    fn topic(&self, name: &Arc<str>) -> Option<&TrackedTopic> {
-        let at = self.topics.binary_search_by(|it| it.name.cmp(name)).ok()?;
-        Some(&self.topics[at])
+        Self {
+            id: facts.id.clone(),
+            state: facts.state,
+            members: facts.members,
+            readers: facts.readers,
+            moved_at,
+            pause: if has_started { Duration::ZERO } else { pause },
+            topics,
+        }
     }
 
     pub fn tracks(&self) -> impl Iterator<Item = &Track> {
@@ -170,7 +156,35 @@ impl TrackedGroup {
     }
 }
 
+/// Gives `items` the keys of `wanted`, in their order. They rarely differ.
+fn align<T, W, K: Ord>(
+    items: &mut Vec<T>,
+    wanted: &[W],
+    key: impl Fn(&T) -> K,
+    wanted_key: impl Fn(&W) -> K,
+    new: impl Fn(&W) -> T,
+) {
+    if !items.iter().map(&key).eq(wanted.iter().map(&wanted_key)) {
+        let mut old = BTreeMap::from_iter(items.drain(..).map(|it| (key(&it), it)));
+        *items = wanted
+            .iter()
+            .map(|it| old.remove(&wanted_key(it)).unwrap_or_else(|| new(it)))
+            .collect();
+    }
+}
+
 impl TrackedTopic {
+    fn new(topic: &TopicPositions) -> Self {
+        Self {
+            id: topic.id,
+            name: topic.name.clone(),
+            is_wanted: topic.is_wanted,
+            retention_ms: None,
+            loss: None,
+            tracks: Vec::new(),
+        }
+    }
+
     /// Applies the answer of a leader to one track. Returns whether its next record must be looked up again.
     pub fn observe(
         &mut self,
@@ -223,6 +237,12 @@ impl Track {
             is_held: false,
             size_percent: 0,
         }
+    }
+
+    pub fn is_at(&self, position: &Position) -> bool {
+        self.has_position
+            && (self.partition, Some(self.position), self.completed)
+                == (position.partition, position.offset, position.completed)
     }
 
     /// If the group has advanced, returns for how long records had waited.
