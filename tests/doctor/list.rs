@@ -53,11 +53,11 @@ fn user_sees_only_what_its_rights_allow_and_no_content() {
         "salaries, no key, User:alice, request_denied"
     );
     assert_eq!(sees("bob"), "");
-    assert_eq!(run("bob", "doctor --topic salaries").code, Some(1));
     secured::allow(&node, "bob", Describe, Topic, "salaries");
     assert_eq!(sees("bob"), "salaries, no key");
     secured::allow(&node, "bob", Describe, Cluster, "kafka-cluster");
     assert_eq!(sees("bob"), sees("admin"));
+    assert_eq!(run("bob", "doctor --topic hidden").code, Some(1));
 }
 
 #[test]
@@ -102,6 +102,7 @@ fn look_at_the_console_is_no_problem_and_the_advised_right_is_enough() {
     let as_user = |user: &str, line: &str| {
         format!("{line} --user {user} --password-file password --mechanism PLAIN")
     };
+    at.ok(&as_user("admin", "topic create orders"));
     at.ok_with("a\n", &as_user("admin", "produce orders"));
     for page in ["status", "problems", "topics", "groups", "events"] {
         secured::user(&node, "bob").get(&format!("/console/api/{page}"));
@@ -126,6 +127,7 @@ fn loss_is_listed_after_a_restart_until_its_group_is_deleted() {
         .on_own_port()
         .start();
     let at = Terminal::of(node.bootstrap());
+    at.ok("topic create orders");
     at.ok_with("a\nb\nc\n", "produce orders");
     at.ok("group reset-offsets billing --topic orders --to-earliest --execute");
     at.ok("topic delete-records orders --all");
