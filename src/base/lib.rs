@@ -5,6 +5,7 @@ mod api_error;
 pub mod base64;
 pub mod bind;
 pub mod cluster_clock;
+pub mod coarse_clock;
 pub mod concerns;
 pub mod config;
 pub mod coordinator_topics;
@@ -15,6 +16,7 @@ pub mod events;
 pub mod findings;
 #[cfg(debug_assertions)]
 pub mod generated_page;
+pub mod hash;
 pub mod home;
 pub mod ids;
 pub mod kernel;

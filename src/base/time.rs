@@ -112,25 +112,6 @@ pub enum Clock {
     },
     /// A clock that changes only when a test moves it.
     Manual(Arc<ManualClock>),
-    /// The system clock, under the control of a test.
-    #[cfg(debug_assertions)]
-    Disturbed {
-        start: Instant,
-        disturbance: Disturbance,
-    },
-}
-
-/// Called before each reading of a clock. It may block, and returns the error of the wall clock in
-/// milliseconds.
-#[cfg(debug_assertions)]
-#[derive(Clone)]
-pub struct Disturbance(Arc<dyn Fn() -> i64 + Send + Sync>);
-
-#[cfg(debug_assertions)]
-impl std::fmt::Debug for Disturbance {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Disturbance")
-    }
 }
 
 #[derive(Debug, Default)]
@@ -165,25 +146,11 @@ impl Clock {
         (Clock::Manual(manual.clone()), manual)
     }
 
-    /// See [`Disturbance`].
-    #[cfg(debug_assertions)]
-    pub fn disturbed(disturbance: impl Fn() -> i64 + Send + Sync + 'static) -> Self {
-        Clock::Disturbed {
-            start: Instant::now(),
-            disturbance: Disturbance(Arc::new(disturbance)),
-        }
-    }
-
     /// Now, on the monotonic clock.
     pub fn mono(&self) -> Mono {
         match self {
             Clock::System { start } => Mono(start.elapsed().as_nanos() as u64),
             Clock::Manual(m) => Mono(m.mono_ns.load(Ordering::SeqCst)),
-            #[cfg(debug_assertions)]
-            Clock::Disturbed { start, disturbance } => {
-                (disturbance.0)();
-                Clock::System { start: *start }.mono()
-            }
         }
     }
 
@@ -195,10 +162,6 @@ impl Clock {
                 .map(|d| d.as_millis() as i64)
                 .unwrap_or(0),
             Clock::Manual(m) => m.wall_ms.load(Ordering::SeqCst),
-            #[cfg(debug_assertions)]
-            Clock::Disturbed { start, disturbance } => {
-                (disturbance.0)() + Clock::System { start: *start }.wall_ms()
-            }
         }
     }
 
@@ -208,8 +171,6 @@ impl Clock {
         match self {
             Clock::System { start } => *start + Duration::from_nanos(at.0.min(u64::MAX / 4)),
             Clock::Manual(_) => Instant::now(),
-            #[cfg(debug_assertions)]
-            Clock::Disturbed { start, .. } => Clock::System { start: *start }.instant_of(at),
         }
     }
 

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::events::{Event, Events};
+use klamm_base::hash::RandomState;
 use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_base::time::Mono;
 use klamm_protocol::record::builder::{self, BatchBuilder};
@@ -66,7 +67,7 @@ pub struct Active<S: Shard, L> {
     place: Place<L>,
     shard: S,
     /// Requests that the shard has not answered yet. Notices need no reply.
-    held: HashMap<RequestId, Option<Reply<S::Response>>, foldhash::fast::RandomState>,
+    held: HashMap<RequestId, Option<Reply<S::Response>>, RandomState>,
     last_id: u64,
     next_offset: Offset,
     /// Records that were replayed but not appended yet.

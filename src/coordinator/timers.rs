@@ -8,13 +8,14 @@ use std::hash::Hash;
 use std::ops::Range;
 use std::time::Duration;
 
+use klamm_base::hash::RandomState;
 use klamm_base::time::Mono;
 
 #[derive(Debug)]
 pub struct Timers<K> {
     /// Each key with the time of its last [renewal](Self::renew).
     queue: BTreeMap<(Mono, u64), (K, Option<Mono>)>,
-    by_key: HashMap<K, (Mono, u64), foldhash::fast::RandomState>,
+    by_key: HashMap<K, (Mono, u64), RandomState>,
     sequence: u64,
 }
 

@@ -19,7 +19,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use foldhash::HashMap;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
 pub use self::messages::{FetchPartition, FetchTopic, PartitionResult, Selection, SessionRequest};
@@ -28,6 +27,7 @@ use crate::isolation::Isolation;
 use crate::partition::PartitionRead;
 use crate::waiters::Signal;
 use klamm_base::ErrorCode;
+use klamm_base::hash::HashMap;
 use klamm_base::ids::Offset;
 use klamm_base::memory::Share;
 use klamm_base::tasks::DiskMutex;

@@ -6,13 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
-use foldhash::HashMap;
-
 use super::messages::{FetchPartition, FetchTopic, PartitionResult};
 use crate::fetch_subscription::{Place, Subscription};
 use crate::isolation::Isolation;
 use crate::partition::{Partition, PartitionRead};
 use crate::waiters::{Signal, Ticket};
+use klamm_base::hash::HashMap;
 use klamm_base::ids::Offset;
 
 #[derive(Default)]

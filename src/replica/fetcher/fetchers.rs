@@ -17,6 +17,7 @@ use crate::partition::has_durable_stream;
 use crate::throttle::Marks;
 use crate::waiters::Signal;
 use klamm_base::config::topic::TopicConfig;
+use klamm_base::hash::RandomState;
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicId, TopicPartition};
 use klamm_base::metadata::{PartitionRegistration, TopicImage};
 use klamm_base::tasks::DiskMutex;
@@ -43,7 +44,7 @@ pub struct Fetchers {
     last_number: u8,
     by_key: BTreeMap<FetcherKey, Arc<SharedFetcher>>,
     /// The fetchers of the followed partitions of each topic, by partition number.
-    topics: HashMap<TopicId, BTreeMap<i32, FetcherKey>, foldhash::fast::RandomState>,
+    topics: HashMap<TopicId, BTreeMap<i32, FetcherKey>, RandomState>,
 }
 
 impl Fetchers {

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use super::{FetchOptions, Fetcher, FetcherKey, Named, PartitionId, State, Step, Work};
 use crate::partition::FetchPosition;
+use klamm_base::hash::RandomState;
 use klamm_base::ids::LeaderEpoch;
 use klamm_base::time::Mono;
 use klamm_protocol::peer::Purpose;
@@ -28,7 +29,7 @@ const STALLED_AFTER: Duration = Duration::from_millis(250);
 #[derive(Debug, Default)]
 pub(super) struct Stream {
     /// Boxed, because half of a table can be empty.
-    partitions: HashMap<Number, Box<Streamed>, foldhash::fast::RandomState>,
+    partitions: HashMap<Number, Box<Streamed>, RandomState>,
     next_number: Number,
     /// Numbers that the leader may still use.
     ended: Vec<Number>,

@@ -33,14 +33,15 @@ use super::uploaded::{Downloaded, ReadUploaded, UploadedRead};
 use super::waiters::Signal;
 use crate::disk_queues::DiskQueues;
 use klamm_base::ErrorCode;
+use klamm_base::hash;
 use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_base::metrics::Metrics;
 use klamm_storage::{Log, LogManager};
 
 #[derive(Default)]
 struct Hosted {
-    by_name: foldhash::HashMap<Arc<str>, Arc<HostedTopic>>,
-    by_id: foldhash::HashMap<TopicId, Arc<HostedTopic>>,
+    by_name: hash::HashMap<Arc<str>, Arc<HostedTopic>>,
+    by_id: hash::HashMap<TopicId, Arc<HostedTopic>>,
     /// Set at shutdown. No log is created or deleted afterwards, so that the clean-shutdown state
     /// of the directories stays correct.
     closed: bool,

@@ -3,7 +3,7 @@
 //! Invariant: a leader gives no offset below the end of the served uploads to a new record.
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -61,8 +61,22 @@ pub struct UploadState {
 }
 
 /// Differs whenever the [`UploadState`] may need another decision, and is much cheaper to read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct UploadStamp([i64; 11]);
+#[derive(Debug, PartialEq)]
+pub struct UploadStamp {
+    numbers: [i64; 9],
+    config: Identity<TopicConfig>,
+    cut: Option<Identity<Cut>>,
+}
+
+/// Compares addresses. It keeps its address in use, because a later value could otherwise get the same one.
+#[derive(Debug)]
+struct Identity<T>(Weak<T>);
+
+impl<T> PartialEq for Identity<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.ptr_eq(&other.0)
+    }
+}
 
 fn is_on_all_disks(log: &Log, leadership: &Leadership) -> bool {
     let (start, followers) = (log.log_start_offset(), leadership.followers.as_ref());
@@ -214,7 +228,7 @@ impl Partition {
         let state = self.state.lock();
         let leadership = state.role.leadership().ok()?;
         let log = state.log.as_ref()?;
-        Some(UploadStamp([
+        let numbers = [
             leadership.leader_epoch.into(),
             (log.has_released() && is_on_all_disks(log, leadership)).into(),
             log.log_start_offset(),
@@ -224,9 +238,12 @@ impl Partition {
             log.segments().len() as i64,
             log.deleted_before(),
             log.uploads().map_or(0, |it| it.sequence),
-            Arc::as_ptr(log.config()).addr() as i64,
-            log.cut().map_or(0, |it| Arc::as_ptr(it).addr() as i64),
-        ]))
+        ];
+        Some(UploadStamp {
+            numbers,
+            config: Identity(Arc::downgrade(log.config())),
+            cut: log.cut().map(|it| Identity(Arc::downgrade(it))),
+        })
     }
 
     /// See [`Log::begin_cut`]. `None` unless this broker leads a log with uploads, and gets its lock in time.

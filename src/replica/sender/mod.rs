@@ -35,6 +35,7 @@ use super::manager::ReplicaManager;
 use super::partition::Partition;
 use super::throttle::{Lines, Throttles};
 use super::waiters::Signal;
+use klamm_base::hash::RandomState;
 use klamm_base::ids::BrokerId;
 use klamm_base::tasks::DiskMutex;
 use klamm_base::time::{Mono, millis};
@@ -112,7 +113,7 @@ pub struct Sender {
     is_replaced: bool,
     subscription: Arc<Subscription>,
     /// Boxed, because half of a table can be empty.
-    slots: HashMap<Number, Box<Slot>, foldhash::fast::RandomState>,
+    slots: HashMap<Number, Box<Slot>, RandomState>,
     /// Partitions with a confirmation that is not recorded yet.
     confirmed: Vec<Number>,
     /// By [`Slot::lane`].

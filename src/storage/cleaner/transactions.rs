@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, HashSet};
 
 use crate::transaction_index::AbortedTxn;
+use klamm_base::hash::RandomState;
 use klamm_base::ids::{Offset, ProducerId};
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::control::ControlRecordType;
@@ -29,8 +30,8 @@ pub enum Marker {
 #[derive(Debug, Default)]
 pub struct CleanedTransactions {
     /// Producers with batches since their last marker that no index lists as aborted.
-    committed: HashSet<ProducerId, foldhash::fast::RandomState>,
-    aborted: HashMap<ProducerId, Aborted, foldhash::fast::RandomState>,
+    committed: HashSet<ProducerId, RandomState>,
+    aborted: HashMap<ProducerId, Aborted, RandomState>,
     /// Aborted transactions that start later; the first one is on top.
     ahead: BinaryHeap<Reverse<(Offset, Offset, ProducerId, Offset)>>,
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use klamm_base::hash::RandomState;
 use klamm_base::ids::{Offset, ProducerEpoch, ProducerId};
 
 /// The last known state of a producer: the last offset of its data in the current epoch, if any
@@ -12,4 +13,4 @@ pub struct LastRecord {
     pub producer_epoch: ProducerEpoch,
 }
 
-pub type LastRecords = HashMap<ProducerId, LastRecord, foldhash::fast::RandomState>;
+pub type LastRecords = HashMap<ProducerId, LastRecord, RandomState>;

@@ -35,10 +35,10 @@ pub use klamm_protocol::record::control::TimedMarker;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use foldhash::fast::RandomState;
 use smallvec::SmallVec;
 
 use self::append::ProducerAppendInfo;
+use klamm_base::hash::RandomState;
 use klamm_base::ids::{Offset, ProducerId, TimestampMs};
 use klamm_protocol::record::batch::BatchHeader;
 

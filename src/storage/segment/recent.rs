@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use rustix::time::{ClockId, clock_gettime};
+use klamm_base::coarse_clock;
 
 /// Even a small page cache keeps pages this long, because they must be written first.
 const CACHED_MS: u64 = 200;
@@ -44,6 +44,5 @@ impl RecentWrites {
 
 /// Begins so late that the time 0 is long ago. Every append asks, and the coarse clock is much cheaper.
 fn now_ms() -> u64 {
-    let now = clock_gettime(ClockId::MonotonicCoarse);
-    now.tv_sec as u64 * 1000 + now.tv_nsec as u64 / 1_000_000 + BUSY_MS
+    coarse_clock::now_ms() + BUSY_MS
 }

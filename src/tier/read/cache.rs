@@ -6,7 +6,7 @@
 //! - reading ahead uses at most half of the limit, so that it cannot keep other readers waiting
 //! - the spans of one upload do not overlap
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -172,9 +172,8 @@ fn register(waiting: &mut Vec<Weak<Signal>>, signal: Option<&Arc<Signal>>) {
     };
     // Fetches come and go while a download hangs.
     if waiting.len() == waiting.capacity() {
-        waiting.retain(|known| known.strong_count() > 0);
-        waiting.sort_unstable_by_key(Weak::as_ptr);
-        waiting.dedup_by_key(|known| known.as_ptr());
+        let mut seen = HashSet::new();
+        waiting.retain(|known| known.strong_count() > 0 && seen.insert(known.as_ptr()));
         waiting.reserve(waiting.len());
     }
     waiting.push(signal);

@@ -14,8 +14,7 @@ use super::commands::succeeds;
 use super::history::{Event, Rehearsal, Restore, Time};
 use super::inspection::{self, Topics};
 use super::machine::data_dirs;
-use super::network::Network;
-use super::plan::{Plan, Side, Topic};
+use super::plan::{Plan, Topic};
 use klamm_base::disk::simulated::SimulatedDisk;
 use klamm_base::ids::BrokerId;
 use klamm_base::time::Clock;
@@ -35,7 +34,6 @@ pub fn complete_time(cluster: &Cluster, plan: &restore::Plan) -> Time {
     if !cluster.plan.has_right_clocks() {
         return Time::ZERO;
     }
-    // In this order, a pause between the two clocks gives an earlier time.
     let now = cluster.operator.recorder.now();
     let age_ms = Clock::system().wall_ms() - plan.complete_ms() + 2;
     now.saturating_sub(Time::from_millis(age_ms.max(0) as u64))
@@ -101,9 +99,9 @@ pub async fn rehearse(original: &Cluster) -> Result<(), String> {
         replicas: 1,
         ..original.plan.clone()
     };
-    let recorder = Rc::new(Recorder::since(std::time::Instant::now(), &patience));
+    let recorder = Rc::new(Recorder::new(&patience));
     let settings = original.settings.clone();
-    let network = Network::of(Side::Target, original.network.names.clone());
+    let network = original.network.of_target();
     let mut copy = Cluster::new(plan, network, settings, patience.clone(), &recorder);
     copy.bucket = original.bucket.read_only("a cluster made from the backup");
     copy.machines[0].disk = disk;

@@ -24,7 +24,7 @@ use klamm_base::ids::BrokerId;
 use klamm_controller::quorum::recovery::{Recovery, Wish};
 
 /// The operator asks for the status if the cluster has not healed by itself in this time.
-const SELF_HEALING: Duration = Duration::from_secs(3);
+const SELF_HEALING: Duration = Duration::from_secs(8);
 const RECOVER: &str = "klamm cluster recover";
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const UNCLEAN_ELECTION: &str = "klamm cluster elect --unclean";
@@ -50,7 +50,7 @@ const UPLOADS: [&str; 5] = [
 
 pub struct Cluster {
     pub plan: Plan,
-    pub network: Rc<Network>,
+    pub network: Network,
     /// The node on the first one has the id 1.
     pub machines: Vec<Machine>,
     /// Machines that run on a copy of another one's disk.
@@ -72,7 +72,6 @@ impl Cluster {
         patience: Patience,
         recorder: &Rc<Recorder>,
     ) -> Self {
-        let network = Rc::new(network);
         if plan.has_slow_links {
             network.slow_down(SLOW_LINK);
         }
@@ -148,9 +147,9 @@ impl Cluster {
     }
 
     /// Starts the node of a machine, unless it runs.
-    pub async fn start(&mut self, n: usize) -> Result<(), String> {
+    pub fn start(&mut self, n: usize) {
         let State::Ended(error) = self.machines[n].state() else {
-            return Ok(());
+            return;
         };
         if let Some(error) = error {
             info!("node {} has ended: {error}", self.machines[n].id());
@@ -161,15 +160,9 @@ impl Cluster {
         let settings = self.settings_of(&self.machines[n]);
         let machine = &mut self.machines[n];
         machine.kill();
-        let ended = async || match machine.is_ending() {
-            true => Err("its threads still run"),
-            false => Ok(()),
-        };
-        self.patience.until("a killed node ends", ended).await?;
-        machine.start(&settings, &self.bucket).await;
+        machine.start(&settings, &self.bucket);
         let addresses = self.machines.iter().map(|it| it.address).collect();
         self.operator.wire.view.set_bootstrap(addresses);
-        Ok(())
     }
 
     pub async fn stop(&mut self, n: usize) -> Result<(), String> {
@@ -188,7 +181,7 @@ impl Cluster {
     /// Starts all nodes, and waits until they serve clients.
     pub async fn start_all(&mut self) -> Result<(), String> {
         let patience = self.patience.clone();
-        let start = async || self.try_to_start_all().await;
+        let start = async || self.try_to_start_all();
         patience.until("all nodes start", start).await
     }
 
@@ -200,7 +193,7 @@ impl Cluster {
         self.start_all().await
     }
 
-    async fn try_to_start_all(&mut self) -> Result<(), String> {
+    fn try_to_start_all(&mut self) -> Result<(), String> {
         let mut result = Ok(());
         for n in 0..self.machines.len() {
             match self.machines[n].state() {
@@ -208,7 +201,7 @@ impl Cluster {
                 State::Ended(Some(error)) => result = Err(format!("node {}: {error}", n + 1)),
                 _ => result = result.and(Err(format!("node {} is starting", n + 1))),
             }
-            self.start(n).await?;
+            self.start(n);
         }
         result
     }
@@ -260,7 +253,7 @@ impl Cluster {
         if let Some(id) = self.operations.leaving {
             self.complete_removal(id).await?;
         }
-        self.try_to_start_all().await?;
+        self.try_to_start_all()?;
         for machine in &self.machines {
             let whole = admin::check_whole(&mut self.operator, &self.plan, machine.address);
             whole.await.map_err(|failure| failure.to_string())?;
@@ -281,7 +274,7 @@ impl Cluster {
     async fn complete_removal(&mut self, id: BrokerId) -> Result<(), String> {
         let (leaving, count) = (id as usize - 1, self.machines.len());
         for other in (0..count).filter(|n| *n != leaving) {
-            self.start(other).await?;
+            self.start(other);
         }
         let witness = self.machines[(leaving + 1) % count].address;
         let metadata = self.operator.wire.metadata(witness).await;
@@ -290,7 +283,7 @@ impl Cluster {
         if is_empty {
             self.stop(leaving).await?;
         } else if !self.machines[leaving].is_lost {
-            self.start(leaving).await?;
+            self.start(leaving);
         }
         if self.operations.are_running() {
             return Err(format!("the removal of node {id} still runs"));

@@ -1,28 +1,12 @@
-//! Child processes. The test binary starts itself to run one test, which does the child's work.
+//! Commands of `klamm`, each in a simulated process.
 
 use std::ffi::OsString;
-use std::process::{Child, Command, ExitCode, Output, Stdio};
+use std::process::ExitCode;
 
-const COMMAND_LINE: &str = "MISHAPS_COMMAND_LINE";
+use tokio::sync::oneshot;
+use tracing::debug;
 
-/// A command that runs one ignored test below `mishaps`.
-pub fn test_process(test: &str) -> Command {
-    // The path of the binary may name a newer build by now.
-    let mut command = Command::new("/proc/self/exe");
-    command.args(["--exact", "--ignored", "--nocapture", "--quiet"]);
-    command.arg(format!("mishaps::{test}")).stdin(Stdio::null());
-    command
-}
-
-pub fn text_of(output: &Output) -> String {
-    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
-}
-
-fn klamm_process(line: &str) -> Command {
-    let mut command = test_process("commands::child_runs_a_command");
-    command.env(COMMAND_LINE, line);
-    command
-}
+use klamm_simulator::Process;
 
 /// Runs a command line of `klamm`, and returns what it prints.
 pub async fn klamm(line: String) -> String {
@@ -31,42 +15,47 @@ pub async fn klamm(line: String) -> String {
 
 /// The same, but the text is an error if the command fails.
 pub async fn succeeds(line: String) -> Result<String, String> {
-    let run = move || klamm_process(&line).output();
-    let output = tokio::task::spawn_blocking(run).await.expect("no panic");
-    let output = output.expect("the test binary starts");
-    let text = text_of(&output).replace("running 1 test", "");
-    match output.status.success() {
-        true => Ok(text.trim().to_owned()),
-        false => Err(text.trim().to_owned()),
+    let mut command = begin(&line);
+    let code = (&mut command.ended).await.expect("a panic ends the run");
+    let text = command.process.output().trim().to_owned();
+    if code == ExitCode::SUCCESS {
+        Ok(text)
+    } else {
+        Err(text)
     }
 }
 
-/// A command that is killed when this is dropped. What it prints goes to the log of the run.
-pub struct Running(Child);
+/// A command that is killed when this is dropped.
+pub struct Running {
+    line: String,
+    process: Process,
+    ended: oneshot::Receiver<ExitCode>,
+}
 
 pub fn begin(line: &str) -> Running {
-    Running(klamm_process(line).spawn().expect("the test binary starts"))
+    let words = line.split(' ').map(OsString::from).collect();
+    let (report, ended) = oneshot::channel();
+    let process = Process::new("command".into());
+    process.capture_output();
+    process.start(move || {
+        let _ = report.send(klamm_cli::run(words, Default::default()));
+    });
+    Running {
+        line: line.to_owned(),
+        process,
+        ended,
+    }
 }
 
 impl Running {
-    pub fn has_ended(&mut self) -> bool {
-        self.0.try_wait().expect("it is a child").is_some()
+    pub fn has_ended(&self) -> bool {
+        !self.ended.is_empty()
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-#[test]
-#[ignore = "the child process of `klamm`"]
-fn child_runs_a_command() {
-    if let Ok(line) = std::env::var(COMMAND_LINE) {
-        let words = line.split(' ').map(OsString::from).collect();
-        let code = klamm_cli::run(words, Default::default());
-        std::process::exit((code != ExitCode::SUCCESS).into());
+        self.process.kill();
+        debug!("{}:\n{}", self.line, self.process.output());
     }
 }

@@ -10,10 +10,14 @@ use klamm_base::ids::{BrokerId, Offset};
 
 /// Since the start of the run.
 pub type Time = Duration;
-/// Like [`Time`], but nearly stopped while the machine is starved ([`super::patience`]).
+/// Like [`Time`], but without the days that the clocks have skipped.
 pub type CountedTime = Duration;
 /// The position of a record in [`History::writes`]. Each record has it in a header.
 pub type RecordId = usize;
+
+pub const DAY: Duration = Duration::from_hours(24);
+/// The default retention of records, offsets and transactional ids.
+pub const WEEK: Duration = Duration::from_hours(7 * 24);
 
 #[derive(Clone, Debug, Default)]
 pub struct History {
@@ -33,6 +37,8 @@ pub struct History {
     pub events: Vec<(Time, Event)>,
     /// When the clients had stopped and all transactions had ended.
     pub finished: Time,
+    /// The end of the last days that the clocks have skipped.
+    pub skipped_to: Time,
     pub readings: Vec<Reading>,
     /// The acknowledged records of the application, each with the offset of its input.
     pub outputs: Vec<(Offset, RecordId)>,
@@ -57,6 +63,11 @@ pub struct History {
 }
 
 impl History {
+    /// Whether skipped days have made something from that time older than `limit`.
+    pub fn is_older(&self, time: Time, limit: Duration) -> bool {
+        time + limit <= self.skipped_to
+    }
+
     pub fn events_before(&self, end: Time) -> &[(Time, Event)] {
         &self.events[..self.events.partition_point(|(time, _)| *time < end)]
     }
@@ -74,8 +85,6 @@ pub struct Rounds {
 pub struct Round {
     pub begun: CountedTime,
     pub ended: CountedTime,
-    /// The part of this time in which the machine was starved.
-    pub starved: CountedTime,
     pub has_succeeded: bool,
 }
 

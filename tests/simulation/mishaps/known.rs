@@ -33,6 +33,13 @@ pub fn plans() -> Vec<(Bug, Expected, Plan)> {
     .concat()
 }
 
+/// The seed with which its plan shows a bug.
+pub fn seed_of(bug: Bug) -> u64 {
+    match bug {
+        _ => 0,
+    }
+}
+
 fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
     use Flush::{Auto, Background, OnAck};
     use Workload::*;
@@ -262,7 +269,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
                 3,
                 Auto,
                 &[Settings],
-                &[&[Aim(Target::Controller), ClosePort(0), Wait(2500), Serve]],
+                &[&[Aim(Target::Controller), ClosePort(0), Wait(6000), Serve]],
             ),
         ),
         (
@@ -286,7 +293,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
                 3,
                 Auto,
                 &[Settings],
-                &[&[Aim(Target::Controller), Kill(1), Wait(3500), Serve]],
+                &[&[Aim(Target::Controller), Kill(1), Linger(35), Serve]],
             ),
         ),
         (
@@ -454,7 +461,7 @@ fn plans_with_bucket() -> Vec<(Bug, Expected, Plan)> {
     ]
 }
 
-fn plan(nodes: usize, flush: Flush, workloads: &[Workload], steps: &[&[Step]]) -> Plan {
+pub fn plan(nodes: usize, flush: Flush, workloads: &[Workload], steps: &[&[Step]]) -> Plan {
     Plan {
         seed: 0,
         nodes,
@@ -589,4 +596,20 @@ pub fn delayed_fetches() -> Vec<Plan> {
         link,
         ..plan(1, Flush::Auto, &[Workload::Compaction], &[&steps])
     }]
+}
+
+/// Has a command, a crash, a hanging disk and uploads.
+pub fn short_outage() -> Plan {
+    let steps = [
+        Begin(Operation::Drain, 0),
+        Step::Hang(1, Hang::Changes),
+        Wait(300),
+        Kill(2),
+    ];
+    plan(
+        3,
+        Flush::Auto,
+        &[Workload::Transactions, Workload::Backup],
+        &[&steps],
+    )
 }

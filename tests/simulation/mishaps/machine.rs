@@ -1,46 +1,27 @@
 //! A machine of the cluster: its address, its simulated disk, and the process of its node.
-//!
-//! Invariant: when a process is killed, its links are closed first, and then the machine continues
-//! with a copy of the disk. The copy therefore has everything that the process has acknowledged, and
-//! nothing that its remaining threads write.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
-
-use tokio::task::{JoinHandle, spawn_local};
 
 use super::bucket::Bucket;
-use super::network::{Network, Place, Presence};
-use super::plan::{Outage, Partition, Side, Topic};
-use super::process::{Conditions, Process, Signal, State};
+use super::network::{Network, Place};
+use super::plan::{Partition, Side, Topic};
+use super::process::{Conditions, Process, State};
 use klamm_base::config::{Inputs, load};
 use klamm_base::disk::Disk;
 use klamm_base::disk::simulated::{Crash, Operation, SimulatedDisk};
 use klamm_base::ids::BrokerId;
 use klamm_base::random::Random;
-use klamm_base::time::Clock;
 use klamm_network::peer::kept_secret;
 
 const SECRET: &str = "the-secret-of-the-mishaps";
 
-/// Short timeouts and small files, so that a run takes seconds.
+/// All timeouts have their defaults. Files are small and upkeep is frequent, so that it meets the mishaps.
 const SETTINGS: &[&str] = &[
     "auto.create.topics.enable=false",
     "auto.leader.rebalance.enable=false",
     "auto.balance.enable=false",
-    "cluster.voter.timeout.ms=2000",
-    "broker.heartbeat.interval.ms=250",
-    "broker.session.timeout.ms=1250",
-    "controller.quorum.fetch.timeout.ms=1000",
-    "controller.quorum.election.timeout.ms=500",
-    "controller.quorum.request.timeout.ms=1000",
-    "replica.lag.time.max.ms=1500",
-    "replica.fetch.backoff.ms=100",
-    "replica.socket.timeout.ms=3000",
     "replica.high.watermark.checkpoint.interval.ms=1000",
-    "shutdown.timeout.ms=3000",
-    "disk.timeout.ms=1500",
     "log.retention.check.interval.ms=1000",
     "log.index.interval.bytes=512",
     "log.scrub.bytes.per.second=67108864",
@@ -51,16 +32,13 @@ const SETTINGS: &[&str] = &[
     "offsets.topic.num.partitions=1",
     "transaction.state.log.num.partitions=1",
     "share.coordinator.state.topic.num.partitions=1",
-    "group.share.min.record.lock.duration.ms=1000",
-    "group.share.record.lock.duration.ms=1000",
     "group.share.max.delivery.count.limit=25",
     "group.share.delivery.count.limit=25",
 ];
 
 pub struct Machine {
     place: Place,
-    network: Rc<Network>,
-    /// The address of the proxy.
+    network: Network,
     pub address: SocketAddr,
     pub disk: SimulatedDisk,
     /// In addition to those that all nodes have.
@@ -80,18 +58,16 @@ pub struct Machine {
     boots: u64,
     starts: u64,
     conditions: Conditions,
-    /// With the task that closes the links when the process ends.
-    process: Option<(Process, JoinHandle<()>)>,
-    killed: Option<Process>,
+    process: Option<Process>,
 }
 
 impl Machine {
     /// A machine with an empty disk and a new address.
-    pub fn new(place: Place, network: &Rc<Network>) -> Self {
+    pub fn new(place: Place, network: &Network) -> Self {
         Self {
             place,
             network: network.clone(),
-            address: network.new_address(),
+            address: network.add_machine(place),
             disk: SimulatedDisk::default(),
             settings: Vec::new(),
             is_lost: false,
@@ -104,16 +80,14 @@ impl Machine {
             starts: 0,
             conditions: Conditions::default(),
             process: None,
-            killed: None,
         }
     }
 
     /// An empty machine for the node of this lost one.
-    pub fn replacement(&mut self) -> Self {
+    pub fn replacement(&self) -> Self {
         Self {
             joins: true,
             starts: self.starts,
-            killed: self.killed.take(),
             ..Self::new(self.place, &self.network)
         }
     }
@@ -128,22 +102,14 @@ impl Machine {
 
     pub fn state(&self) -> State {
         let process = self.process.as_ref();
-        process.map_or(State::Ended(None), |(it, _)| it.state.borrow().clone())
+        process.map_or(State::Ended(None), Process::state)
     }
 
-    /// Whether the threads of the last process still run, so that the next one cannot start yet.
-    pub fn is_ending(&self) -> bool {
-        let state = self.killed.as_ref().map(|it| it.state.borrow().clone());
-        state.is_some_and(|state| !matches!(state, State::Ended(_)))
-    }
-
-    pub async fn start(&mut self, others: &[String], bucket: &Bucket) {
-        assert!(self.process.is_none() && !self.is_ending());
-        // A new port, because the previous runtime may not have closed its sockets yet.
-        let listener = self.network.new_address();
+    pub fn start(&mut self, others: &[String], bucket: &Bucket) {
+        assert!(self.process.is_none());
         let own = [
             format!("cluster.secret={SECRET}"),
-            format!("listeners=PLAINTEXT://{listener}"),
+            format!("listeners=PLAINTEXT://{}", self.address),
             format!("advertised.listeners=PLAINTEXT://{}", self.advertised()),
         ];
         let id = (!self.was_wiped).then(|| format!("node.id={}", self.id()));
@@ -158,8 +124,6 @@ impl Machine {
             .concat(),
             ..Inputs::default()
         });
-        self.network.open(self.place, self.address, listener).await;
-        self.disk.set_now(Clock::system().wall_ms());
         self.inject_failure();
         self.starts += 1;
         let kind = match self.network.side {
@@ -168,8 +132,11 @@ impl Machine {
             Side::Target => "target",
         };
         let wrong = Bucket::default().read_only("a node with a wrong URL");
+        let id = klamm_simulator::Process::new(format!("{kind} {}.{}", self.id(), self.starts));
+        self.network.add_node(id, self.address);
+        self.network.set_power(self.address, true);
         let process = Process::start(
-            format!("{kind} {}.{}", self.id(), self.starts),
+            id,
             settings.expect("valid settings"),
             &self.disk,
             if self.is_misdirected { &wrong } else { bucket },
@@ -177,12 +144,7 @@ impl Machine {
             format!("boot-{}-{}", self.address.port(), self.boots),
             self.conditions,
         );
-        let (network, place, mut state) = (self.network.clone(), self.place, process.state.clone());
-        let closing = spawn_local(async move {
-            let _ = state.wait_for(|it| matches!(it, State::Ended(_))).await;
-            network.set(place, Presence::Closed);
-        });
-        self.process = Some((process, closing));
+        self.process = Some(process);
     }
 
     /// Begins an orderly stop. Returns false if the node cannot react.
@@ -190,23 +152,29 @@ impl Machine {
         let is_responsive = self.state() == State::Serving
             && !self.conditions.is_paused
             && self.conditions.hang.is_none();
-        if is_responsive && let Some((process, _)) = &mut self.process {
-            process.send(Signal::Terminate);
+        if is_responsive && let Some(process) = &mut self.process {
+            process.terminate();
         }
         is_responsive
     }
 
     pub fn kill(&mut self) {
-        self.end(Presence::Closed);
+        if let Some(process) = self.process.take() {
+            process.kill();
+            // The process has left its locks and maps behind.
+            self.disk = self.disk.copy();
+            self.conditions.is_paused = false;
+        }
     }
 
     pub fn change_address(&mut self) {
         self.network.change_address(self.place);
-        self.end(Presence::Silent);
+        self.network.set_power(self.address, false);
+        self.kill();
     }
 
     pub fn power_off(&mut self, random: &mut Random) {
-        self.end(Presence::Silent);
+        self.network.set_power(self.address, false);
         self.remount(random);
         self.boots += 1;
     }
@@ -223,36 +191,13 @@ impl Machine {
         self.was_wiped = true;
     }
 
-    fn end(&mut self, presence: Presence) {
-        let Some((mut process, closing)) = self.process.take() else {
-            return;
-        };
-        closing.abort();
-        self.network.set(self.place, presence);
-        let copy = self.disk.copy();
-        // The old process must not wait for space while it ends.
-        std::mem::replace(&mut self.disk, copy).set_capacity(None);
-        self.conditions.is_paused = false;
-        process.send(Signal::Kill);
-        process.set(Conditions {
-            outage: Some(Outage::Down),
-            ..Conditions::default()
-        });
-        self.killed = Some(process);
-    }
-
     pub fn change(&mut self, change: impl FnOnce(&mut Conditions)) {
         change(&mut self.conditions);
-        let Some((process, _)) = &self.process else {
+        let Some(process) = &self.process else {
             self.conditions.is_paused = false;
             return;
         };
         process.set(self.conditions);
-        let presence = match self.conditions.is_paused {
-            true => Presence::Silent,
-            false => Presence::Running,
-        };
-        self.network.set(self.place, presence);
     }
 
     pub fn fail_log_dir(&mut self, position: usize) {
@@ -325,7 +270,8 @@ impl Machine {
 
 /// The paths of the data directories on every simulated disk. Most plans use only the first one.
 pub fn data_dirs() -> [PathBuf; 2] {
-    ["data", "more-data"].map(|name| std::env::current_dir().expect("it exists").join(name))
+    // The same text in every run, although each has its own real directory for the secret.
+    ["/proc/self/cwd/data", "/proc/self/cwd/more-data"].map(PathBuf::from)
 }
 
 /// The secret is the only file that a node does not reach through [`Disk`]. If it exists, no node

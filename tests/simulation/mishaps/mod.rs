@@ -1,23 +1,22 @@
-//! Whole nodes in one process, on simulated disks, under seeded mishaps.
+//! Whole nodes in simulated time, under seeded mishaps. A seed repeats its run exactly.
 //!
 //! [`generator`] turns a seed into a [`plan`]. [`run`] takes its steps on a [`cluster`] of real nodes
 //! while [`clients`] work, [`inspection`] reads every replica, and the [`judge`] compares the
-//! [`history`] with docs/guarantees.md. A seed repeats the plan, but not the timing. Every fourth seed
-//! has a [`pair`] of clusters with a link, which the judge compares with docs/links.md. Another fourth has a
-//! [`bucket`], with the promises of docs/backup.md. In every eighth seed, mostly the [`network`] fails.
+//! [`history`] with docs/guarantees.md. Every fourth seed has a [`pair`] of clusters with a link, which the judge
+//! compares with docs/links.md. Another fourth has a [`bucket`], with the promises of docs/backup.md. In every
+//! eighth seed, mostly the [`network`] fails. The first plan that fails is made smaller ([`shrinking`]).
 //!
 //! | Variable | Effect |
 //! |---|---|
-//! | `MISHAPS=0..2000` | these seeds, instead of as many as begin within 15 s |
+//! | `MISHAPS=0..2000`, `MISHAPS=7` | these seeds |
+//! | `MISHAPS_LOG=info,klamm_replica=debug` | prints the log of each run, with these levels, and shrinks no plan |
+//! | `MISHAPS_TWICE=1` | runs each seed again with a log, and compares the traces |
 //! | `MISHAPS_LINKS=1` | only the seeds with a link among them |
 //! | `MISHAPS_BUCKETS=1` | only those with a bucket |
 //! | `MISHAPS_ONLY=Wipe,PowerAll` | only these [mishaps](generator::Mishap) |
 //! | `MISHAPS_PLAN='{…}'` | this plan, as a failure prints it; with `MISHAPS` once for each seed |
 //! | `MISHAPS_BUG=DamageStays` | with this deliberate bug |
-//! | `MISHAPS_PARALLEL=4` | this many runs at a time |
-//! | `MISHAPS_PATIENCE=10` | seconds that a cluster has to heal |
-//! | `MISHAPS_SET='key=value …'` | more settings for all nodes |
-//! | `MISHAPS_LOG=debug,openraft=off` | these log levels, and a log file for passed runs, too |
+//! | `MISHAPS_SET='key=value …'` | more configs for all nodes |
 
 mod backup;
 mod bucket;
@@ -40,6 +39,7 @@ mod plan;
 mod process;
 mod restore_points;
 mod run;
+mod shrinking;
 mod site;
 mod trial;
 mod wire;
@@ -54,28 +54,15 @@ use self::generator::Mishap;
 use self::plan::Plan;
 use self::trial::{Trial, in_parallel, variants};
 use klamm_base::deliberate_bug::Bug;
+use klamm_simulator::child::seeds_in;
 
-/// Without a range of seeds, no run begins after this time.
-const DEFAULT_TIME: Duration = Duration::from_secs(15);
-/// Some bugs depend on the timing of a run, so their plans are repeated.
-const ATTEMPTS: u64 = 60;
-/// After this many runs with only other violations, a bug counts as not found. Each may take a minute.
-const OTHER_FAILURES: usize = 10;
+/// One seed of each kind: plain, with a bucket, about the network, and with a link.
+const DEFAULT_SEEDS: Range<u64> = 0..4;
+/// Any change of the code changes the timing of a seed. If it no longer shows its bug, this many follow it.
+const SPARE_SEEDS: u64 = 40;
 
-fn chosen_seeds() -> Option<Range<u64>> {
-    let range = std::env::var("MISHAPS").ok()?;
-    let parsed = range
-        .split_once("..")
-        .and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
-    Some(parsed.expect("MISHAPS is a range, for example 0..100"))
-}
-
-/// Prints the report of a failed run. Returns whether the run has passed.
-fn passes(trial: &Trial) -> bool {
-    if !trial.violations.is_empty() || std::env::var_os("MISHAPS_LOG").is_some() {
-        println!("{}", trial.report());
-    }
-    trial.violations.is_empty()
+fn is_set(variable: &str) -> bool {
+    std::env::var_os(variable).is_some()
 }
 
 #[test]
@@ -83,21 +70,18 @@ fn seeds() {
     let written: Option<Plan> = std::env::var("MISHAPS_PLAN")
         .ok()
         .map(|json| serde_json::from_str(&json).expect("MISHAPS_PLAN is a plan"));
-    let chosen = chosen_seeds().or(written.as_ref().map(|plan| plan.seed..plan.seed + 1));
+    let own = written.as_ref().map(|plan| plan.seed..plan.seed + 1);
+    let seeds = seeds_in("MISHAPS").or(own).unwrap_or(DEFAULT_SEEDS);
     let allowed = variants("MISHAPS_ONLY").unwrap_or(Mishap::ALL.to_vec());
     let bug = variants("MISHAPS_BUG").map(|bugs| bugs[0]);
-    let only_links = std::env::var_os("MISHAPS_LINKS").is_some();
-    let only_buckets = std::env::var_os("MISHAPS_BUCKETS").is_some();
+    let only_links = is_set("MISHAPS_LINKS");
+    let only_buckets = is_set("MISHAPS_BUCKETS");
     let is_wanted = |seed: &u64| {
         (!only_links || generator::link::is_linked(*seed))
             && (!only_buckets || generator::has_bucket(*seed))
     };
-    let begun = Instant::now();
     assert_plans_pass(bug, |n| {
-        let seeds = chosen
-            .clone()
-            .or((begun.elapsed() < DEFAULT_TIME).then_some(0..u64::MAX));
-        let seed = seeds?.filter(is_wanted).nth(n)?;
+        let seed = seeds.clone().filter(is_wanted).nth(n)?;
         Some(match written.clone() {
             Some(plan) => Plan { seed, ..plan },
             None => generator::plan(seed, &allowed),
@@ -119,19 +103,78 @@ fn every_kind_of_mishap() {
 
 /// Runs the plans that `nth` returns for 0, 1, 2, …, until it returns `None`.
 fn assert_plans_pass(bug: Option<Bug>, nth: impl Fn(usize) -> Option<Plan> + Sync) {
-    let (begun, results) = (Instant::now(), Mutex::new(Vec::new()));
+    let begun = Instant::now();
+    let times = Mutex::new(Vec::new());
+    let failed = Mutex::new(Vec::new());
     in_parallel(|n| {
         let Some(plan) = nth(n) else { return false };
-        let seed = plan.seed;
-        let has_passed = passes(&Trial::run(plan, bug));
-        results.lock().push((seed, has_passed));
+        let trial = run_and_report(plan, bug);
+        times.lock().push(trial.summary.simulated);
+        if !trial.violations.is_empty() {
+            failed.lock().push(trial);
+        }
         true
     });
-    let results = results.into_inner();
-    let failed = results.iter().filter(|(_, has_passed)| !has_passed);
-    let failed: Vec<u64> = failed.map(|(seed, _)| *seed).collect();
-    println!("{} runs in {:.0?}", results.len(), begun.elapsed());
-    assert!(failed.is_empty(), "{} failed: {failed:?}", failed.len());
+    let times = times.into_inner();
+    let simulated: Duration = times.iter().sum();
+    println!(
+        "{} runs have simulated {simulated:.0?} in {:.0?}",
+        times.len(),
+        begun.elapsed()
+    );
+    let mut failed = failed.into_inner();
+    failed.sort_by_key(|trial| trial.plan.seed);
+    let seeds: Vec<u64> = failed.iter().map(|trial| trial.plan.seed).collect();
+    if let Some(first) = failed.into_iter().next().filter(|_| !is_set("MISHAPS_LOG")) {
+        println!(
+            "the smallest plan that fails like the first: {}",
+            shrinking::shrink(first).report()
+        );
+    }
+    assert!(
+        seeds.is_empty(),
+        "these seeds have failed: {seeds:?}; MISHAPS_LOG=info shows their logs"
+    );
+}
+
+fn run_and_report(plan: Plan, bug: Option<Bug>) -> Trial {
+    let mut trial = Trial::run(plan, bug);
+    let shows_log = is_set("MISHAPS_LOG");
+    if shows_log || is_set("MISHAPS_TWICE") {
+        let again = trial.repeat_with_log();
+        if again.summary != trial.summary {
+            trial.violations.push(format!(
+                "a second run has the trace {:x}",
+                again.summary.trace
+            ));
+        }
+        if shows_log {
+            println!("{}", again.log);
+        }
+    }
+    if shows_log || !trial.violations.is_empty() {
+        println!("{}", trial.report());
+    }
+    trial
+}
+
+#[test]
+fn seed_repeats_its_run_with_or_without_a_log() {
+    let run = |seed| {
+        Trial::run(
+            Plan {
+                seed,
+                ..known::short_outage()
+            },
+            None,
+        )
+    };
+    let first = run(1);
+    let again = first.repeat_with_log();
+    assert_eq!(first.violations, [""; 0]);
+    assert!(again.log.contains("node 3.1") && !first.log.contains("node 3.1"));
+    assert_eq!(first.summary, again.summary);
+    assert_ne!(first.summary.trace, run(2).summary.trace);
 }
 
 #[test]
@@ -140,52 +183,45 @@ fn deliberate_bugs_are_found() {
     let chosen: Option<Vec<Bug>> = variants("MISHAPS_BUG");
     let mut plans = known::plans();
     plans.retain(|(bug, ..)| chosen.as_ref().is_none_or(|bugs| bugs.contains(bug)));
-    // It needs the most attempts, so it must not begin last.
-    plans.sort_by_key(|(bug, ..)| *bug != Bug::IncompleteProducerState);
     let problems = Mutex::new(Vec::new());
     in_parallel(|n| {
         let Some((bug, expected, plan)) = plans.get(n) else {
             return false;
         };
-        let control = Plan {
-            seed: n as u64,
-            ..plan.clone()
-        };
-        if !passes(&Trial::run(control, None)) {
-            problems.lock().push(format!("{bug:?}: fails without it"));
-        } else if !is_found(*bug, *expected, plan) {
-            problems
-                .lock()
-                .push(format!("{bug:?}: no run has {expected:?}"));
+        if let Err(problem) = find(*bug, *expected, plan) {
+            problems.lock().push(format!("{bug:?}: {problem}"));
         }
         true
     });
     assert_eq!(problems.into_inner(), [""; 0]);
 }
 
-fn is_found(bug: Bug, expected: Expected, plan: &Plan) -> bool {
-    let run = |seed| {
-        (
-            seed,
-            Trial::run(
-                Plan {
-                    seed,
-                    ..plan.clone()
-                },
-                Some(bug),
-            ),
-        )
-    };
-    let trials = (0..ATTEMPTS).map(run);
-    let failed = trials.filter(|(_, trial)| !trial.violations.is_empty());
-    for (seed, trial) in failed.take(OTHER_FAILURES) {
-        if let Some(violation) = trial.violations.iter().find(|it| expected.matches(it)) {
-            println!("{bug:?}, seed {seed}: {violation}");
-            return true;
+/// Succeeds if a seed has the expected violation with the bug, and none without it.
+fn find(bug: Bug, expected: Expected, plan: &Plan) -> Result<(), String> {
+    let fixed = known::seed_of(bug);
+    for seed in fixed..=fixed + SPARE_SEEDS {
+        let trial = Trial::run(
+            Plan {
+                seed,
+                ..plan.clone()
+            },
+            Some(bug),
+        );
+        let Some(violation) = trial.violations.iter().find(|it| expected.matches(it)) else {
+            println!(
+                "{bug:?} is not found, so `known::seed_of` needs an update: {}",
+                trial.report()
+            );
+            continue;
+        };
+        println!("{bug:?}, seed {seed}: {violation}");
+        let control = Trial::run(trial.plan, None);
+        if !control.violations.is_empty() {
+            return Err(format!("its plan fails without it: {}", control.report()));
         }
-        println!("{bug:?}, with other violations, {}", trial.report());
+        return Ok(());
     }
-    false
+    Err(format!("no seed has {expected:?}"))
 }
 
 fn assert_all_pass(plans: &[Plan]) {

@@ -1,6 +1,6 @@
 //! The host names of a run, and the addresses that they have for nodes.
 //!
-//! Commands are child processes, so they use the system's resolver. Each name is therefore the run's
+//! Commands use the system's resolver. Each name is therefore the
 //! first IP address as one hexadecimal number, which the system resolves without a name server. Names
 //! differ in their leading zeros. klamm treats them like any other name, so nodes ask [`Names`].
 
@@ -13,16 +13,16 @@ use parking_lot::Mutex;
 use super::plan::Side;
 use klamm_base::ids::BrokerId;
 
-/// Each process has loopback addresses of its own. The address of a stopped node therefore stays free,
-/// however many runs there are. Clients always use the first one.
-pub fn own_ips() -> [Ipv4Addr; 3] {
-    let process = std::process::id() & 0x3f_ffff;
-    [0x7f40_0000, 0x7f80_0000, 0x7fc0_0000].map(|range| Ipv4Addr::from(range | process))
-}
+/// Clients always use the first one.
+pub const IPS: [Ipv4Addr; 3] = [
+    Ipv4Addr::new(127, 0, 1, 1),
+    Ipv4Addr::new(127, 0, 2, 1),
+    Ipv4Addr::new(127, 0, 3, 1),
+];
 
 pub fn name_of(side: Side, id: BrokerId) -> String {
     let zeros = "0".repeat(2 * id as usize + side as usize);
-    format!("0x{zeros}{:x}", own_ips()[0].to_bits())
+    format!("0x{zeros}{:x}", IPS[0].to_bits())
 }
 
 /// Resolves a name or an IP address as the system does.
@@ -48,8 +48,7 @@ impl Names {
     pub fn ip_for_nodes(&self, name: &str) -> io::Result<IpAddr> {
         ip_for_clients(name).ok_or(io::ErrorKind::NotFound)?;
         let changes = self.changes.lock().get(name).copied().unwrap_or(0);
-        let ips = own_ips();
-        Ok(ips[changes % ips.len()].into())
+        Ok(IPS[changes % IPS.len()].into())
     }
 }
 
@@ -62,7 +61,7 @@ mod tests {
     #[test]
     fn name_changes_its_address_for_nodes_but_not_for_the_system() {
         let names = Names::default();
-        let [first, second, _] = own_ips();
+        let [first, second, _] = IPS;
         let [moved, other] = [1, 2].map(|id| name_of(Side::Source, id));
         assert!(moved.parse::<IpAddr>().is_err(), "nodes must look it up");
         names.change_address(moved.clone());

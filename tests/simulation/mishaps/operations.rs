@@ -54,7 +54,7 @@ impl Operations {
     }
 
     pub fn are_running(&mut self) -> bool {
-        self.running.retain_mut(|command| !command.has_ended());
+        self.running.retain(|command| !command.has_ended());
         !self.running.is_empty()
     }
 

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// For the choices within the steps, such as the writes that a power failure loses.
+    /// For all other choices: the order of threads, delays, and the writes that a power failure loses.
     pub seed: u64,
     /// At the start. [`Step::Join`] adds one.
     pub nodes: usize,
@@ -306,6 +306,12 @@ pub enum Step {
     Aim(Target),
     /// Lets the clients work for some milliseconds.
     Wait(u64),
+    /// The same for some seconds, in which they work slowly.
+    Linger(u64),
+    /// All clocks move forward at once, also the monotonic ones.
+    SkipDays(u32),
+    /// The records that are older than their retention must be deleted.
+    Expire,
     /// Every client must complete a round of its work.
     Serve,
     /// A producer must stall. Waits until the judge can tell whether the status reports that.

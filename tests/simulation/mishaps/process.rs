@@ -1,38 +1,33 @@
-//! Simulates the process of a node: a real [`Node`] with its own runtime and threads.
-//!
-//! Threads cannot be stopped from outside. A paused node's threads wait at their next use of the
-//! clock or the disk. A killed node has already lost its links, its disk and its store ([`super::machine`]), so
-//! it ends in the ordinary way without any effect.
+//! The process of a node: a real [`Node`] with its own runtime and threads, on a machine that may treat it badly.
 
-use std::cell::RefCell;
 use std::io;
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use parking_lot::{Condvar, Mutex};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 use super::bucket::Bucket;
 use super::names::Names;
 use super::plan::{Hang, Outage};
 use klamm_base::config::Settings;
 use klamm_base::disk::simulated::{Operation, SimulatedDisk};
+use klamm_base::random::Random;
 use klamm_base::time::Clock;
 use klamm_network::connection::NameService;
 use klamm_node::{Failure, Launch, Machine, Node};
 
-/// Syncs take time, so that other events can happen meanwhile.
-const SYNC_TIME: Duration = Duration::from_millis(1);
+/// Changes take up to this time, so that other events can happen meanwhile, also a crash.
+const SYNC_MICROS: u64 = 3000;
+const CHANGE_MICROS: u64 = 60;
 /// In addition, for the records on a slow disk.
 const SLOW_SYNC_TIME: Duration = Duration::from_millis(20);
 /// On a slow disk, the kernel pauses a writer now and then.
 const SLOW_WRITE_TIME: Duration = Duration::from_millis(60);
-const SLOW_WRITE_EVERY: u32 = 50;
+const SLOW_WRITE_ONE_IN: u64 = 50;
 /// The time after which the system's resolver asks its second name server.
 const SLOW_LOOK_UP: Duration = Duration::from_secs(5);
 
@@ -55,21 +50,15 @@ pub enum State {
     Ended(Option<String>),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Signal {
-    Terminate,
-    Kill,
-}
-
 pub struct Process {
+    id: klamm_simulator::Process,
     gate: Arc<Gate>,
-    signal: Option<oneshot::Sender<Signal>>,
-    pub state: watch::Receiver<State>,
+    terminate: Option<oneshot::Sender<()>>,
 }
 
 impl Process {
     pub fn start(
-        name: String,
+        id: klamm_simulator::Process,
         settings: Settings,
         disk: &SimulatedDisk,
         bucket: &Bucket,
@@ -78,74 +67,59 @@ impl Process {
         conditions: Conditions,
     ) -> Self {
         let gate = Arc::new(Gate {
-            name,
             conditions: Mutex::new(conditions),
             changed: Condvar::new(),
-            controllers: watch::Sender::new(0),
+            state: Mutex::new(State::Starting),
         });
-        let (for_disk, for_clock, own) = (gate.clone(), gate.clone(), gate.clone());
-        let for_store = gate.clone();
-        let writes = AtomicU32::new(0);
+        let [for_disk, for_store, own] = [(); 3].map(|()| gate.clone());
+        let undelayed = disk.clone();
         let machine = Machine {
             disk: Arc::new(disk.with_delay(move |change, path| {
-                if change == Operation::Sync {
-                    thread::sleep(SYNC_TIME);
-                }
-                let conditions = for_disk.pass(Some((change, path)));
-                if conditions.is_slow && !is_metadata(path) {
-                    if change == Operation::Sync {
-                        thread::sleep(SLOW_SYNC_TIME);
-                    } else if change == Operation::Write
-                        && writes
-                            .fetch_add(1, Relaxed)
-                            .is_multiple_of(SLOW_WRITE_EVERY)
-                    {
-                        thread::sleep(SLOW_WRITE_TIME);
-                    }
-                }
+                for_disk.delay(change, path);
+                undelayed.set_now(Clock::system().wall_ms());
             })),
-            clock: Clock::disturbed(move || for_clock.pass(None).clock_error_ms),
+            clock: Clock::system(),
             boot_id,
             names: Arc::new(NameServer {
                 names,
                 gate: gate.clone(),
             }),
-            store: Some(bucket.store(move || for_store.conditions.lock().outage)),
+            store: Some(bucket.store(move || for_store.conditions.lock().unwrap().outage)),
         };
-        let (signal, signalled) = oneshot::channel();
-        let (report, state) = watch::channel(State::Starting);
-        thread::spawn(move || {
-            own.adopt_thread();
-            let for_threads = own.clone();
+        let (terminate, signal) = oneshot::channel();
+        id.set_wall_clock_error(conditions.clock_error_ms);
+        id.start(move || {
             let runtime = klamm_base::tasks::workers::runtime_for(2)
-                .on_thread_start(move || for_threads.adopt_thread())
                 .build()
                 .expect("a runtime");
-            let error = runtime.block_on(run(machine, settings, signalled, &report));
-            // The controller has a runtime of its own, and ends soon after an interrupted start. It
-            // must not use the links of the next process.
-            let mut controllers = own.controllers.subscribe();
-            let _ = runtime.block_on(controllers.wait_for(|running| *running == 0));
+            let error = runtime.block_on(run(machine, settings, signal, &own));
             runtime.shutdown_background();
-            report.send_replace(State::Ended(error));
+            own.report(State::Ended(error));
         });
         Self {
+            id,
             gate,
-            signal: Some(signal),
-            state,
+            terminate: Some(terminate),
         }
+    }
+
+    pub fn state(&self) -> State {
+        self.gate.state.lock().unwrap().clone()
     }
 
     pub fn set(&self, conditions: Conditions) {
-        *self.gate.conditions.lock() = conditions;
+        self.id.set_paused(conditions.is_paused);
+        self.id.set_wall_clock_error(conditions.clock_error_ms);
+        *self.gate.conditions.lock().unwrap() = conditions;
         self.gate.changed.notify_all();
     }
 
-    /// Only the first signal counts.
-    pub fn send(&mut self, signal: Signal) {
-        if let Some(sender) = self.signal.take() {
-            let _ = sender.send(signal);
-        }
+    pub fn terminate(&mut self) {
+        self.terminate = None;
+    }
+
+    pub fn kill(self) {
+        self.id.kill();
     }
 }
 
@@ -157,8 +131,8 @@ fn is_metadata(path: &Path) -> bool {
 async fn run(
     machine: Machine,
     settings: Settings,
-    mut signal: oneshot::Receiver<Signal>,
-    report: &watch::Sender<State>,
+    mut signal: oneshot::Receiver<()>,
+    gate: &Gate,
 ) -> Option<String> {
     let launch = Launch::new(machine, settings);
     let mut starting = Node::launch(launch).boxed_local();
@@ -171,13 +145,10 @@ async fn run(
             _ = &mut signal => return None,
         };
         create_journal(&node);
-        report.send_replace(State::Serving);
+        gate.report(State::Serving);
         let failure = tokio::select! {
-            signal = &mut signal => {
-                match signal {
-                    Ok(Signal::Terminate) => node.stop().await,
-                    _ => node.stop_or_cut_off(async {}).await,
-                }
+            _ = &mut signal => {
+                node.stop().await;
                 return None;
             }
             failure = node.failed() => failure,
@@ -186,7 +157,7 @@ async fn run(
             node.stop().await;
             return Some(failure.to_string());
         }
-        report.send_replace(State::Starting);
+        gate.report(State::Starting);
         starting = node.rejoin().boxed_local();
     }
 }
@@ -204,79 +175,53 @@ struct NameServer {
 
 impl NameService for NameServer {
     fn look_up(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-        let Gate {
-            conditions,
-            changed,
-            ..
-        } = &*self.gate;
-        changed.wait_while_for(
-            &mut conditions.lock(),
-            |it| it.has_slow_look_ups,
-            SLOW_LOOK_UP,
+        let conditions = self.gate.conditions.lock().unwrap();
+        drop(
+            self.gate
+                .changed
+                .wait_timeout_while(conditions, SLOW_LOOK_UP, |it| it.has_slow_look_ups),
         );
         Ok(vec![self.names.ip_for_nodes(host)?])
     }
 }
 
-/// Where the threads of a process wait while it is paused or its disk hangs.
+/// Where the threads of a process wait for their machine. A lock of parking_lot could pass to a killed thread.
 struct Gate {
-    name: String,
     conditions: Mutex<Conditions>,
     changed: Condvar,
-    /// The number of running threads of the controller.
-    controllers: watch::Sender<usize>,
+    state: Mutex<State>,
 }
 
 impl Gate {
-    fn pass(self: &Arc<Self>, change: Option<(Operation, &Path)>) -> Conditions {
-        self.adopt_thread();
-        let is_closed = |conditions: &mut Conditions| match (conditions.hang, change) {
-            (Some(Hang::Changes), Some(_)) => true,
-            (Some(hang), Some((Operation::Sync | Operation::SyncDir, path))) => {
-                hang == Hang::Syncs || !is_metadata(path) || conditions.is_paused
-            }
-            _ => conditions.is_paused,
+    fn report(&self, state: State) {
+        *self.state.lock().unwrap() = state;
+    }
+
+    /// Returns when the disk makes the change.
+    fn delay(&self, change: Operation, path: &Path) {
+        let is_sync = matches!(change, Operation::Sync | Operation::SyncDir);
+        let mut random = Random(klamm_simulator::elapsed().as_micros() as u64);
+        thread::sleep(Duration::from_micros(random.below(if is_sync {
+            SYNC_MICROS
+        } else {
+            CHANGE_MICROS
+        })));
+        let hangs = |conditions: &mut Conditions| match conditions.hang {
+            Some(Hang::Changes) => true,
+            Some(Hang::Syncs) => is_sync,
+            Some(Hang::RecordSyncs) => is_sync && !is_metadata(path),
+            None => false,
         };
-        let mut conditions = self.conditions.lock();
-        self.changed.wait_while(&mut conditions, is_closed);
-        *conditions
+        let conditions = *self
+            .changed
+            .wait_while(self.conditions.lock().unwrap(), hangs)
+            .unwrap();
+        if conditions.is_slow && !is_metadata(path) {
+            if change == Operation::Sync {
+                thread::sleep(SLOW_SYNC_TIME);
+            } else if change == Operation::Write && random.chance(SLOW_WRITE_ONE_IN) {
+                thread::sleep(SLOW_WRITE_TIME);
+            }
+        }
     }
-
-    fn adopt_thread(self: &Arc<Self>) {
-        // Fails while the thread ends.
-        let _ = OWNER.try_with(|owner| {
-            owner.borrow_mut().get_or_insert_with(|| {
-                let is_controller = thread::current().name() == Some("controller");
-                self.controllers
-                    .send_modify(|running| *running += usize::from(is_controller));
-                Owner {
-                    gate: self.clone(),
-                    is_controller,
-                }
-            });
-        });
-    }
-}
-
-/// The process that a thread belongs to.
-struct Owner {
-    gate: Arc<Gate>,
-    is_controller: bool,
-}
-
-impl Drop for Owner {
-    fn drop(&mut self) {
-        let controllers = &self.gate.controllers;
-        controllers.send_modify(|running| *running -= usize::from(self.is_controller));
-    }
-}
-
-thread_local! {
-    static OWNER: RefCell<Option<Owner>> = const { RefCell::new(None) };
-}
-
-/// The name of the process of this thread, for the log.
-pub fn current_name() -> Option<String> {
-    let name = |owner: &RefCell<Option<Owner>>| Some(owner.borrow().as_ref()?.gate.name.clone());
-    OWNER.try_with(name).ok()?
 }

@@ -1,8 +1,6 @@
 //! Runs one plan: creates its clusters, takes the steps, and asks the judge.
 
 use std::rc::Rc;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use tracing::info;
 
@@ -15,31 +13,24 @@ use super::judge::link::judge_links;
 use super::network::Network;
 use super::pair::Pair;
 use super::patience::Patience;
-use super::plan::{Plan, Side, Step};
+use super::plan::{Plan, Step};
 use super::restore_points;
 use super::site::Site;
 
-/// Returns the violations. `limit` is the time that a cluster has for each expectation, and
-/// `settings` apply to all nodes.
-pub async fn run(
-    plan: Plan,
-    settings: Vec<String>,
-    limit: Duration,
-    start: Instant,
-) -> Vec<String> {
-    let patience = Patience::start(limit);
-    let names = plan.has_names().then(Arc::default);
-    let new_site = |plan, side| {
-        let recorder = Rc::new(Recorder::since(start, &patience));
+/// Returns the violations. `settings` apply to all nodes.
+pub async fn run(plan: Plan, settings: Vec<String>, patience: &Patience) -> Vec<String> {
+    let network = Network::install(&plan);
+    let new_site = |plan, network| {
+        let recorder = Rc::new(Recorder::new(patience));
         Site::new(Cluster::new(
             plan,
-            Network::of(side, names.clone()),
+            network,
             settings.clone(),
             patience.clone(),
             &recorder,
         ))
     };
-    let mut site = new_site(plan.clone(), Side::Source);
+    let mut site = new_site(plan.clone(), network.clone());
     let Some(target) = plan.of_target() else {
         let stuck = run_alone(&mut site, &plan.steps).await.err();
         log_end(&site, stuck.is_some()).await;
@@ -47,10 +38,11 @@ pub async fn run(
         let violations = judge(&site.cluster.plan, &history);
         return stuck.into_iter().chain(violations).collect();
     };
-    let mut pair = Pair::new(site, new_site(target, Side::Target));
+    let mut pair = Pair::new(site, new_site(target, network.of_target()));
     let stuck = run_linked(&mut pair, &plan.steps).await.err();
     if stuck.is_some() {
-        info!("klamm link status:\n{}", pair.status().await);
+        let status = pair.status().await;
+        info!("klamm link status:\n{status}");
     }
     log_end(&pair.home, stuck.is_some()).await;
     let history = pair.home.cluster.operator.recorder.history();
@@ -89,7 +81,9 @@ async fn take_steps(
 
 async fn log_end(site: &Site, is_stuck: bool) {
     if is_stuck {
-        info!("klamm cluster status:\n{}", site.cluster.status().await);
+        // Outside of the macro, so that the run is the same without a log.
+        let status = site.cluster.status().await;
+        info!("klamm cluster status:\n{status}");
     }
     let history = site.cluster.operator.recorder.history();
     info!(

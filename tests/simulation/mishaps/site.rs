@@ -10,11 +10,11 @@ use super::backup;
 use super::clients::admin::Assignment;
 use super::clients::{Clients, admin, records, status};
 use super::cluster::Cluster;
-use super::history::{Event, Loss, Time};
+use super::history::{DAY, Event, Loss, Time};
 use super::inspection::{Topics, inspect};
 use super::machine::Machine;
 use super::network::Scope;
-use super::plan::{Nth, Partition, Plan, Step, Target};
+use super::plan::{Nth, Partition, Plan, Step, Target, Topic};
 use super::process::State;
 use super::wire::{Failure, partition_in, topic_in};
 use klamm_base::disk::simulated::{Crash, SimulatedDisk};
@@ -22,14 +22,13 @@ use klamm_base::ids::BrokerId;
 use klamm_base::random::Random;
 use klamm_tier::format::names::Folder;
 
-const DAY_MS: i64 = 86_400_000;
 const SECTOR: usize = 512;
 /// The longest wait of [`Step::AwaitMoves`].
-const MOVES_TIMEOUT: Duration = Duration::from_millis(2500);
+const MOVES_TIMEOUT: Duration = Duration::from_secs(4);
 /// Short, so that the next step comes right after the last move.
 const MOVES_INTERVAL: Duration = Duration::from_millis(10);
 /// Of [`Step::WatchCopies`]. It is several sessions long.
-const COPIES_TIME: Duration = Duration::from_secs(6);
+const COPIES_TIME: Duration = Duration::from_secs(12);
 const COPIES_INTERVAL: Duration = Duration::from_millis(50);
 
 pub struct Site {
@@ -128,6 +127,17 @@ impl Site {
                 info!("0 is node {}", self.first + 1);
             }
             Step::Wait(ms) => sleep(Duration::from_millis(ms)).await,
+            Step::Linger(seconds) => {
+                let view = &self.cluster.operator.wire.view;
+                view.is_calm.set(true);
+                sleep(Duration::from_secs(seconds)).await;
+                view.is_calm.set(false);
+            }
+            Step::SkipDays(days) => {
+                self.cluster.patience.skip(DAY * days);
+                self.cluster.operator.recorder.history().skipped_to = self.now();
+            }
+            Step::Expire => self.await_expiry().await?,
             Step::Serve => self.serve().await?,
             Step::Stall | Step::ServeOrStall => self.observe(step == Step::Stall).await?,
             Step::Heal => self.heal().await?,
@@ -136,7 +146,7 @@ impl Site {
                 self.cluster.machines.iter().for_each(Machine::write_back);
             }
             Step::Start(n) if self.machine(n).is_lost => {}
-            Step::Start(n) => self.cluster.start(self.index(n)).await?,
+            Step::Start(n) => self.cluster.start(self.index(n)),
             Step::Stop(n) => self.cluster.stop(self.index(n)).await?,
             Step::Kill(n) => self.machine(n).kill(),
             Step::Pause(n) => self.machine(n).change(|it| it.is_paused = true),
@@ -228,13 +238,13 @@ impl Site {
                 let mut copy = Machine::new(-self.id(n), &self.cluster.network);
                 copy.disk = self.restore(n);
                 let settings = self.cluster.settings_of(&copy);
-                copy.start(&settings, &self.cluster.bucket).await;
+                copy.start(&settings, &self.cluster.bucket);
                 self.cluster.copies.push(copy);
             }
             Step::WatchCopies => self.watch_copies().await?,
             Step::SetClock(n, days) => {
                 let machine = self.machine(n);
-                machine.change(|it| it.clock_error_ms = days * DAY_MS);
+                machine.change(|it| it.clock_error_ms = days * DAY.as_millis() as i64);
             }
             Step::Misconfigure(n) => self.machine(n).settings = vec!["log.retention.ms=1".into()],
             Step::Cut(from, to) => self.cluster.network.cut(self.id(from), self.id(to)),
@@ -385,6 +395,17 @@ impl Site {
         self.assignment = admin::assignment(&metadata);
         operator.wire.view.metadata.replace(metadata);
         Ok(())
+    }
+
+    async fn await_expiry(&mut self) -> Result<(), String> {
+        let Cluster {
+            operator, patience, ..
+        } = &mut self.cluster;
+        let expired = async || {
+            let result = records::check_expired(operator, Partition(Topic::Plain, 0)).await;
+            operator.refreshing(result).await
+        };
+        patience.until("old records are deleted", expired).await
     }
 
     async fn watch_copies(&self) -> Result<(), String> {

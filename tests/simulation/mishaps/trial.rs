@@ -1,26 +1,31 @@
-//! Runs plans, each in a child process. A deliberate bug, a panic and the threads of ended nodes then
-//! affect only their own run.
+//! Runs plans, each in a simulation with its own real process.
 
 use std::fmt;
+use std::fs::File;
+use std::io::Write;
+use std::os::fd::AsFd;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use tokio::task::LocalSet;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::prelude::*;
 
-use super::commands::{test_process, text_of};
+use super::patience::Patience;
 use super::plan::Plan;
-use super::{machine, process, run};
+use super::{machine, run};
 use klamm_base::deliberate_bug::{Bug, switch_on_everywhere};
+use klamm_simulator::{Process, child};
 
-/// The time that a cluster has to heal, or to serve its clients, with or without a deliberate bug.
-const PATIENCE: Duration = Duration::from_secs(40);
 /// The child begins a line with this for each violation.
 const VIOLATION: &str = "violation: ";
+/// The same for the [`Summary`].
+const SUMMARY: &str = "summary: ";
 const VIOLATIONS_SHOWN: usize = 6;
 
 /// Reads an environment variable that names a variant of an enum, or a list of them.
@@ -31,50 +36,73 @@ pub fn variants<T: DeserializeOwned>(variable: &str) -> Option<Vec<T>> {
     Some(parsed.unwrap_or_else(|error| panic!("{variable}: {error}")))
 }
 
-pub fn number(variable: &str) -> Option<u64> {
-    let text = std::env::var(variable).ok()?;
-    let parsed = text.parse();
-    Some(parsed.unwrap_or_else(|error| panic!("{variable}: {error}")))
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Summary {
+    pub trace: u64,
+    /// Without skipped days.
+    pub simulated: Duration,
 }
 
 pub struct Trial {
-    plan: Plan,
-    bug: Option<Bug>,
+    pub plan: Plan,
+    pub bug: Option<Bug>,
     pub violations: Vec<String>,
-    log: String,
+    pub summary: Summary,
+    pub log: String,
+}
+
+thread_local! {
+    /// The number of a thread of [`in_parallel`].
+    static LANE: std::cell::Cell<Option<usize>> = const { std::cell::Cell::new(None) };
 }
 
 impl Trial {
+    /// Without a log, which another run can always provide.
     pub fn run(plan: Plan, bug: Option<Bug>) -> Self {
+        Self::run_with(plan, bug, "off")
+    }
+
+    pub fn repeat_with_log(&self) -> Self {
+        let levels = std::env::var("MISHAPS_LOG").unwrap_or("info".into());
+        Self::run_with(self.plan.clone(), self.bug, &levels)
+    }
+
+    fn run_with(plan: Plan, bug: Option<Bug>, levels: &str) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut child = test_process("trial::child_runs_a_plan");
-        child.current_dir(&dir).env_remove("MISHAPS_BUG");
-        child.env("MISHAPS_CHILD", json(&plan));
+        let mut child = child::command("mishaps::trial::child_runs_a_plan", LANE.get());
+        child.current_dir(&dir).env("HOME", dir.path());
+        child
+            .env("MISHAPS_CHILD", json(&plan))
+            .env("MISHAPS_LOG", levels);
+        child.env(
+            "MISHAPS_SET",
+            std::env::var("MISHAPS_SET").unwrap_or_default(),
+        );
         child.envs(bug.map(|bug| ("MISHAPS_BUG", format!("{bug:?}"))));
         let output = child.output().expect("the test binary starts");
-        let log = text_of(&output);
+        let log = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let summary = log
+            .lines()
+            .find_map(|line| serde_json::from_str(line.strip_prefix(SUMMARY)?).ok());
         let violations = log.lines().filter_map(|line| line.strip_prefix(VIOLATION));
         let mut violations: Vec<String> = violations.map(str::to_owned).collect();
-        if !output.status.success() || !log.contains("the run has ended") {
+        if !output.status.success() || summary.is_none() {
             violations.push(format!("the process has ended early: {}", output.status));
         }
         Self {
             plan,
             bug,
             violations,
+            summary: summary.unwrap_or_default(),
             log,
         }
     }
 
-    /// Keeps the log of the nodes in a file, and returns a report that names it.
     pub fn report(&self) -> String {
-        let name = match self.bug {
-            Some(bug) => format!("klamm-mishaps-{}-{bug:?}.log", self.plan.seed),
-            None => format!("klamm-mishaps-{}.log", self.plan.seed),
-        };
-        let path = std::env::temp_dir().join(name);
-        std::fs::write(&path, &self.log).expect("a temporary file");
-        let mut lines = vec![format!("seed {}: {}", self.plan.seed, path.display())];
+        let mut lines = vec![format!(
+            "seed {}, trace {:x}:",
+            self.plan.seed, self.summary.trace
+        )];
         lines.push(format!("  MISHAPS_PLAN='{}'", json(&self.plan)));
         let shown = self.violations.iter().take(VIOLATIONS_SHOWN);
         lines.extend(shown.map(|violation| format!("  {violation}")));
@@ -85,31 +113,71 @@ impl Trial {
     }
 }
 
-fn json(plan: &Plan) -> String {
-    serde_json::to_string(plan).expect("plans are plain data")
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("it is plain data")
 }
 
-/// Calls `job` with 0, 1, 2, … on several threads, until it returns false on each. Runs wait most of
-/// the time, so there are more threads than cores.
+/// Calls `job` with 0, 1, 2, … on one thread for each processor, until it returns false on each.
 pub fn in_parallel(job: impl Fn(usize) -> bool + Sync) {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let threads = number("MISHAPS_PARALLEL").unwrap_or(3 * cores.min(8) as u64);
     let next = AtomicUsize::new(0);
+    let work = &|lane| {
+        LANE.set(Some(lane));
+        while job(next.fetch_add(1, Ordering::Relaxed)) {}
+    };
     std::thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| while job(next.fetch_add(1, Ordering::Relaxed)) {});
+        for lane in 0..klamm_base::tasks::workers::processors() {
+            scope.spawn(move || work(lane));
         }
     });
 }
 
 /// Begins each line of the log with the time of the history, and the node.
-struct Stamp(Instant);
+struct Stamp;
 
 impl FormatTime for Stamp {
     fn format_time(&self, line: &mut Writer<'_>) -> fmt::Result {
-        let name = process::current_name().unwrap_or_default();
-        write!(line, "{:7.3} {name:10}", self.0.elapsed().as_secs_f64())
+        write!(
+            line,
+            "{:9.4} {:10}",
+            klamm_simulator::elapsed().as_secs_f64(),
+            Process::current_name()
+        )
     }
+}
+
+/// Sends the log and panics to standard output, also those of commands, whose own output is captured.
+fn start_logging(levels: &str) {
+    let output = Arc::new(File::from(
+        std::io::stdout().as_fd().try_clone_to_owned().unwrap(),
+    ));
+    let levels: Targets = format!("openraft=off,{levels}")
+        .parse()
+        .expect("MISHAPS_LOG has log levels");
+    let lines = tracing_subscriber::fmt::layer()
+        .with_timer(Stamp)
+        .with_ansi(false)
+        .with_writer(output.clone());
+    tracing_subscriber::registry()
+        .with(levels)
+        .with(lines)
+        .init();
+    // Tokio would hide the panic of a task.
+    std::panic::set_hook(Box::new(move |panic| {
+        let what = format!("{} {panic}", Process::current_name()).replace('\n', " ");
+        let _ = writeln!(
+            &*output,
+            "{VIOLATION}{what}\n{}",
+            std::backtrace::Backtrace::capture()
+        );
+        exit(1);
+    }));
+}
+
+/// `std::process::exit` would run the destructors of this thread, and so pass its turn on.
+#[allow(unsafe_code)]
+fn exit(code: i32) -> ! {
+    // SAFETY: it takes no pointer, and does not return.
+    unsafe { libc::_exit(code) }
 }
 
 #[test]
@@ -118,40 +186,29 @@ fn child_runs_a_plan() {
     let Ok(plan) = std::env::var("MISHAPS_CHILD") else {
         return;
     };
-    let (plan, start) = (serde_json::from_str(&plan).unwrap(), Instant::now());
-    let levels = std::env::var("MISHAPS_LOG").unwrap_or("info,openraft=off".into());
-    let levels: Targets = (levels
-        + ",simulation::mishaps::run=info,simulation::mishaps::site=info")
-        .parse()
-        .unwrap();
-    let lines = tracing_subscriber::fmt::layer()
-        .with_timer(Stamp(start))
-        .with_ansi(false);
-    tracing_subscriber::registry()
-        .with(levels)
-        .with(lines)
-        .init();
-    // Tokio would hide the panic of a task.
-    std::panic::set_hook(Box::new(|panic| {
-        let name = process::current_name().unwrap_or("the test".into());
-        println!("{VIOLATION}{name} {}", panic.to_string().replace('\n', " "));
-        println!("{}", std::backtrace::Backtrace::capture());
-        std::process::exit(1);
-    }));
+    let plan: Plan = serde_json::from_str(&plan).unwrap();
+    start_logging(&std::env::var("MISHAPS_LOG").unwrap());
     if let Some(bugs) = variants("MISHAPS_BUG") {
         switch_on_everywhere(bugs[0]);
     }
-    let patience = number("MISHAPS_PATIENCE").map_or(PATIENCE, Duration::from_secs);
-    let settings = std::env::var("MISHAPS_SET").unwrap_or_default();
+    let settings = std::env::var("MISHAPS_SET").unwrap();
     let settings = settings.split_whitespace().map(str::to_owned).collect();
     machine::keep_secret().unwrap();
-
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime.enable_all().build().unwrap();
-    LocalSet::new().block_on(&runtime, async {
-        for violation in run::run(plan, settings, patience, start).await {
-            println!("{VIOLATION}{}", violation.replace('\n', " "));
-        }
-        std::process::exit(0)
+    klamm_simulator::run(plan.seed, || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        LocalSet::new().block_on(&runtime.unwrap(), async {
+            let patience = Patience::default();
+            for violation in run::run(plan, settings, &patience).await {
+                println!("{VIOLATION}{}", violation.replace('\n', " "));
+            }
+            let summary = Summary {
+                trace: klamm_simulator::trace(),
+                simulated: patience.now(),
+            };
+            println!("{SUMMARY}{}", json(&summary));
+            exit(0)
+        })
     })
 }

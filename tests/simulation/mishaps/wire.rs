@@ -25,9 +25,10 @@ use klamm_base::random::Random;
 use klamm_network::connection::{Address, ClientError, ClientOptions, Connection};
 use klamm_protocol::ApiRequest;
 
-/// The time for a response adapts between these limits, so that a slow machine makes progress, too.
+/// The time for a response adapts between these limits, so that slow requests succeed, too.
 const SHORTEST_TIMEOUT: Duration = Duration::from_millis(700);
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(8);
+const CALM_PAUSE: Duration = Duration::from_secs(2);
 const REFRESH_INTERVAL: Duration = Duration::from_millis(80);
 
 #[derive(Clone, Debug)]
@@ -69,12 +70,22 @@ pub struct View {
     silent: RefCell<BTreeSet<SocketAddr>>,
     /// If it is set, clients ask only this node for leaders and coordinators.
     pub trusted: Cell<Option<SocketAddr>>,
+    /// Clients pause longer, so that minutes take little processor time.
+    pub is_calm: Cell<bool>,
     pub metadata: RefCell<MetadataResponse>,
     refreshed: Cell<Option<Instant>>,
     choices: Cell<u64>,
 }
 
 impl View {
+    pub fn stretch(&self, pause: Duration) -> Duration {
+        if self.is_calm.get() {
+            CALM_PAUSE + pause
+        } else {
+            pause
+        }
+    }
+
     pub fn set_bootstrap(&self, nodes: Vec<SocketAddr>) {
         self.bootstrap.replace(nodes);
     }

@@ -94,10 +94,7 @@ fn run_all(seeds: std::ops::Range<u64>) -> (Summary, Vec<String>) {
 
 #[test]
 fn seeds() {
-    let range = std::env::var("SIMULATION").ok().and_then(|text| {
-        let (from, to) = text.split_once("..")?;
-        Some(from.parse().ok()?..to.parse().ok()?)
-    });
+    let range = klamm_simulator::child::seeds_in("SIMULATION");
     let (summary, failures) = run_all(range.unwrap_or(0..200));
     println!("{summary:?}");
     assert!(

@@ -18,6 +18,7 @@ use klamm_base::metadata::{
 };
 use klamm_base::time::Mono;
 use klamm_network::peer::Peers;
+use klamm_simulator::child::simulate;
 
 const CLUSTER: &str = "the-original-cluster-id";
 const SECRET: &str = "the-secret-of-the-original-cluster-which-is-longer-than-a-random-one\n";
@@ -157,29 +158,31 @@ fn report_says_what_each_partition_loses() {
     assert_eq!(report.partitions[0].logs, [log]);
 }
 
-#[tokio::test]
-async fn remaining_node_leads_and_lost_replicas_are_marked() {
-    let disk = disk_with(&[1]);
-    read(&disk, &[1], Wish::default()).unwrap().apply().unwrap();
-    let again = read(&disk, &[1], Wish::default()).unwrap().apply().unwrap();
-    assert!(!again.is_needed);
-    let quorum = open(&disk, 1).await.unwrap();
-    let image = quorum.lead().await.unwrap();
-    assert_eq!(quorum.port().member_keys(), [1, 4, 5].map(key));
-    assert_eq!(&*image.cluster().unwrap().cluster_id, CLUSTER);
-    assert!(image.brokers().len() == 5 && image.brokers().values().all(|it| it.fenced));
-    let partitions = partitions(&image);
-    let complete: Vec<_> = partitions.iter().map(|it| it.last_known_elr()).collect();
-    assert_eq!(complete, [&[1][..], &[], &[4], &[]]);
-    assert_eq!(partitions[0].replicas[..], [2, 1, 3]);
-    assert_eq!(partitions[0].directory_of(2), Some(DIRECTORY_LOST));
-    assert_eq!(partitions[3].replicas[..], [1, 2], "it continues empty");
-    assert!(
-        partitions
-            .iter()
-            .all(|it| !it.has_leader() && it.leader_epoch > 1000)
-    );
-    quorum.shutdown().await;
+#[test]
+fn remaining_node_leads_and_lost_replicas_are_marked() {
+    simulate(async || {
+        let disk = disk_with(&[1]);
+        read(&disk, &[1], Wish::default()).unwrap().apply().unwrap();
+        let again = read(&disk, &[1], Wish::default()).unwrap().apply().unwrap();
+        assert!(!again.is_needed);
+        let quorum = open(&disk, 1).await.unwrap();
+        let image = quorum.lead().await.unwrap();
+        assert_eq!(quorum.port().member_keys(), [1, 4, 5].map(key));
+        assert_eq!(&*image.cluster().unwrap().cluster_id, CLUSTER);
+        assert!(image.brokers().len() == 5 && image.brokers().values().all(|it| it.fenced));
+        let partitions = partitions(&image);
+        let complete: Vec<_> = partitions.iter().map(|it| it.last_known_elr()).collect();
+        assert_eq!(complete, [&[1][..], &[], &[4], &[]]);
+        assert_eq!(partitions[0].replicas[..], [2, 1, 3]);
+        assert_eq!(partitions[0].directory_of(2), Some(DIRECTORY_LOST));
+        assert_eq!(partitions[3].replicas[..], [1, 2], "it continues empty");
+        assert!(
+            partitions
+                .iter()
+                .all(|it| !it.has_leader() && it.leader_epoch > 1000)
+        );
+        quorum.shutdown().await;
+    });
 }
 
 #[test]
@@ -227,31 +230,33 @@ fn backup_of_one_secured_node_stays_eligible_and_has_no_client_files_of_the_orig
     assert_eq!(eligible, [&[1][..], &[], &[], &[]]);
 }
 
-#[tokio::test]
-async fn recovery_can_be_repeated_after_a_power_failure_at_any_point() {
-    for (nodes, wish) in [(&[1][..], Wish::default()), (&[1, 3], new_cluster())] {
-        for changes in 0.. {
-            let disk = disk_with(nodes);
-            let recovery = read(&disk, nodes, wish.clone()).unwrap();
-            disk.stop_after(changes);
-            let is_done = recovery.apply().is_ok();
-            disk.crash(Crash::Power { seed: changes });
-            if disk.exists(&dir(1).join("metadata").join(RECOVERING)) {
-                let refusal = open(&disk, 1).await.err();
-                assert!(matches!(refusal, Some(QuorumError::Recovering { .. })));
-            }
-            let report = read(&disk, nodes, wish.clone()).unwrap().apply().unwrap();
-            let quorum = open(&disk, report.nodes[0].node).await.unwrap();
-            let image = quorum.lead().await.unwrap();
-            assert_eq!(*image.cluster().unwrap().cluster_id, report.cluster_id);
-            assert_eq!(partitions(&image).len(), PARTITIONS.len());
-            assert!(!quorum.port().member_keys().contains(&key(2)));
-            quorum.shutdown().await;
-            if is_done {
-                break;
+#[test]
+fn recovery_can_be_repeated_after_a_power_failure_at_any_point() {
+    simulate(async || {
+        for (nodes, wish) in [(&[1][..], Wish::default()), (&[1, 3], new_cluster())] {
+            for changes in 0.. {
+                let disk = disk_with(nodes);
+                let recovery = read(&disk, nodes, wish.clone()).unwrap();
+                disk.stop_after(changes);
+                let is_done = recovery.apply().is_ok();
+                disk.crash(Crash::Power { seed: changes });
+                if disk.exists(&dir(1).join("metadata").join(RECOVERING)) {
+                    let refusal = open(&disk, 1).await.err();
+                    assert!(matches!(refusal, Some(QuorumError::Recovering { .. })));
+                }
+                let report = read(&disk, nodes, wish.clone()).unwrap().apply().unwrap();
+                let quorum = open(&disk, report.nodes[0].node).await.unwrap();
+                let image = quorum.lead().await.unwrap();
+                assert_eq!(*image.cluster().unwrap().cluster_id, report.cluster_id);
+                assert_eq!(partitions(&image).len(), PARTITIONS.len());
+                assert!(!quorum.port().member_keys().contains(&key(2)));
+                quorum.shutdown().await;
+                if is_done {
+                    break;
+                }
             }
         }
-    }
+    });
 }
 
 #[test]

@@ -6,15 +6,9 @@ use klamm_base::random::Random;
 
 /// Disks stop in the middle of a change, nodes lose power, links are cut, and the lead is handed over.
 /// In the end, all nodes must have every acknowledged topic. `SIMULATION=5..90` runs these seeds.
-#[tokio::test]
-async fn acknowledged_changes_survive_failures_of_any_node() {
-    let range = std::env::var("SIMULATION").ok().and_then(|text| {
-        let (from, to) = text.split_once("..")?;
-        Some(from.parse().ok()?..to.parse().ok()?)
-    });
-    for seed in range.unwrap_or(0..1) {
-        survive_failures(seed, 8).await;
-    }
+#[test]
+fn acknowledged_changes_survive_failures_of_any_node() {
+    simulate(|| survive_failures(klamm_simulator::child::seed(), 8));
 }
 
 async fn survive_failures(seed: u64, rounds: usize) {

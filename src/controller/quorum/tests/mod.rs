@@ -29,6 +29,7 @@ use klamm_base::time::Mono;
 use klamm_network::connection::Address;
 use klamm_network::peer::Peers;
 use klamm_network::peer::secret::Secret;
+use klamm_simulator::child::simulate;
 
 const DIR: &str = "/data/metadata";
 const OTHER_DIR: &str = "/other";

@@ -2,7 +2,6 @@
 
 use std::cell::{RefCell, RefMut};
 use std::rc::Rc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -32,35 +31,29 @@ use klamm_protocol::record::owned::{DecodedBatch, decode};
 pub const COMMITTED: Partition = Partition(Topic::Plain, 0);
 pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
-/// Longer than a run, so that only producers end transactions.
+/// Longer than an outage, so that only producers and skipped days end transactions.
 const TRANSACTION_TIMEOUT_MS: i32 = 600_000;
 
 /// The history, with the clock for its times.
 pub struct Recorder {
     history: RefCell<History>,
-    start: Instant,
     patience: Patience,
 }
 
 impl Recorder {
-    pub fn since(start: Instant, patience: &Patience) -> Self {
+    pub fn new(patience: &Patience) -> Self {
         Self {
             history: RefCell::default(),
-            start,
             patience: patience.clone(),
         }
     }
 
     pub fn now(&self) -> Time {
-        self.start.elapsed()
+        klamm_simulator::elapsed()
     }
 
     pub fn counted_time(&self) -> CountedTime {
         self.patience.now()
-    }
-
-    pub fn starved_time(&self) -> CountedTime {
-        self.patience.starved()
     }
 
     pub fn history(&self) -> RefMut<'_, History> {

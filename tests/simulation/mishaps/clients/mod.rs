@@ -238,12 +238,10 @@ impl Clients {
         self.recorder.history().rounds.push(rounds);
         let recorded = async move |client: &mut Client| {
             let begun = client.recorder.counted_time();
-            let starved_before = client.recorder.starved_time();
             let result = round(client).await;
             client.recorder.history().rounds[position].all.push(Round {
                 begun,
                 ended: client.recorder.counted_time(),
-                starved: client.recorder.starved_time() - starved_before,
                 has_succeeded: result.is_ok(),
             });
             result
@@ -284,7 +282,7 @@ impl Clients {
                         }
                     }
                 };
-                sleep(pause).await;
+                sleep(client.wire.view.stretch(pause)).await;
             }
         });
     }

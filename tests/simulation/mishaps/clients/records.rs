@@ -7,7 +7,7 @@ use kafka_protocol::messages::delete_records_request::{
 };
 
 use super::client::{Batch, Client, EARLIEST, Fetched, Isolation, LATEST};
-use crate::mishaps::history::{Fetch, Key, RecordId, Register};
+use crate::mishaps::history::{Fetch, Key, RecordId, Register, WEEK};
 use crate::mishaps::plan::{Partition, Topic};
 use crate::mishaps::wire::{Attempt, Failure, check, connect};
 use klamm_base::ErrorCode;
@@ -202,5 +202,29 @@ pub async fn delete_records(
     let response = client.wire.ask_leader(partition, 2, &request).await?;
     check("DeleteRecords", response.topics[0].partitions[0].error_code)?;
     client.end_update(update);
+    Ok(())
+}
+
+/// Succeeds if the log no longer begins with a record that was acknowledged more than a week ago.
+pub async fn check_expired(client: &mut Client, partition: Partition) -> Attempt<()> {
+    let mut start = client
+        .list_offset(partition, Isolation::Uncommitted, EARLIEST)
+        .await?;
+    let fetched = client
+        .fetch(partition, Isolation::Uncommitted, &mut start, 1)
+        .await?;
+    let Some(&(offset, id)) = fetched.records.first() else {
+        return Err(Failure::Other(format!("{partition} returns no record")));
+    };
+    let history = client.recorder.history();
+    if history.writes[id]
+        .span
+        .until
+        .is_some_and(|it| history.is_older(it, WEEK))
+    {
+        return Err(Failure::Other(format!(
+            "{partition} still has record {id} at {offset}"
+        )));
+    }
     Ok(())
 }

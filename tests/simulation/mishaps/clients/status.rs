@@ -16,14 +16,14 @@ use klamm_client::status::facts::Facts;
 use klamm_client::status::judgement::judge;
 use klamm_network::connection::{Address, ClientOptions};
 
-const INTERVAL: Duration = Duration::from_millis(300);
+const INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// Longer than `replica.lag.time.max.ms`, because a status may change with the in-sync replicas.
-const OBSERVATION: Duration = Duration::from_secs(2);
+/// With [`STALL`], it is longer than `replica.lag.time.max.ms`, because a status may change with the in-sync replicas.
+const OBSERVATION: Duration = Duration::from_secs(15);
 
 pub async fn watch(view: Rc<View>, recorder: Rc<Recorder>) {
     loop {
-        sleep(INTERVAL).await;
+        sleep(view.stretch(INTERVAL)).await;
         let asked = recorder.counted_time();
         let Some(producer) = stalled_producer(&recorder.history(), asked) else {
             view.trusted.set(None);

@@ -207,11 +207,11 @@ impl Story<'_> {
         if possible.is_empty() {
             return;
         }
-        let mishaps = generator.choose(&possible);
+        let mishaps = generator.choose(&possible, &possible);
         generator.episode(&mishaps);
         // Without clients, nothing else would let the mishap last.
         let lasting = |step| match step {
-            Step::Serve if !has_clients => Step::Wait(1500),
+            Step::Serve if !has_clients => Step::Wait(4000),
             step => step,
         };
         self.plan.steps = generator.plan.steps.into_iter().map(lasting).collect();

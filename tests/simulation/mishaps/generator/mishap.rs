@@ -38,6 +38,8 @@ pub enum Mishap {
     RollBackAll,
     Copy,
     WrongClock,
+    /// All clocks skip days, after which producers, offsets and records expire.
+    Days,
     Misconfigured,
     Cut,
     Isolated,
@@ -106,6 +108,7 @@ impl Mishap {
         RollBackAll,
         Copy,
         WrongClock,
+        Days,
         Misconfigured,
         Cut,
         Isolated,
@@ -141,7 +144,9 @@ impl Mishap {
             WipedLogDir => plan.nodes > 1 && !plan.has(Workload::DiskMoves),
             Relocation => plan.replicas < plan.nodes,
             MajorityLost => plan.nodes == 3,
-            Emptying | VoterChange => plan.nodes == 5,
+            Emptying | VoterChange => plan.nodes >= 5,
+            // The judge of links knows nothing of retention.
+            Days => plan.link.is_none(),
             StoreOutage | HarmedObjects | WrongUrl => plan.has_bucket(),
             Rehearsal | Disaster => plan.has_bucket() && plan.link.is_none(),
             NewAddress => plan.nodes > 1 || plan.link.is_some(),

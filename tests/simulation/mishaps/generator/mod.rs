@@ -61,7 +61,7 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
     let nodes = if is_about_network(seed) {
         random.pick(&[3, 4, 4, 5])
     } else {
-        random.pick(&[1, 3, 3, 3, 3, 3, 5, 5])
+        random.pick(&[1, 1, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 5, 5, 5, 7])
     };
     let (replicas, flush) = match nodes {
         1 => (
@@ -119,9 +119,13 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
         // Until the first records have left the disks.
         generator.wait(500, 1500);
     }
-    for _ in 0..generator.random.pick(&[1, 1, 2]) {
+    // With few kinds, a mishap often meets what the same one has left behind.
+    let kinds = generator.random.pick(&[2, 3, 5, 20]).min(possible.len());
+    let all = possible;
+    let mut possible: Vec<Mishap> = (0..kinds).map(|_| generator.random.pick(&all)).collect();
+    for _ in 0..generator.random.pick(&[1, 1, 1, 2, 2, 3]) {
         if !possible.is_empty() {
-            let mishaps = generator.choose(&possible);
+            let mishaps = generator.choose(&possible, &all);
             generator.episode(&mishaps);
             // A plan cannot know when damage is repaired, so these could leave no intact copy.
             if mishaps.iter().any(|mishap| mishap.damages()) {
@@ -149,7 +153,8 @@ struct Generator {
 }
 
 impl Generator {
-    fn choose(&mut self, possible: &[Mishap]) -> Vec<Mishap> {
+    /// An outage among `all` may join any of the possible mishaps.
+    fn choose(&mut self, possible: &[Mishap], all: &[Mishap]) -> Vec<Mishap> {
         let first = self.random.pick(possible);
         let outage = self.random.pick(&OUTAGES);
         let second = self.random.pick(possible);
@@ -158,7 +163,7 @@ impl Generator {
             || (first.destroys_a_member() && second.destroys_a_member());
         match self.random.below(5) {
             _ if first.happens_alone() => vec![first],
-            0 if possible.contains(&outage) && outage != first => vec![outage, first],
+            0 if all.contains(&outage) && outage != first => vec![outage, first],
             1 | 2 if first != second && !is_too_much => vec![first, second],
             _ => vec![first],
         }
@@ -198,12 +203,26 @@ impl Generator {
                 self.wait(100, 1500);
                 self.add([Step::ServeOrStall]);
             }
-            _ => self.wait(100, 1500),
+            _ => self.wait(100, 4000),
         }
+        self.linger();
         if self.random.chance(2) {
             self.start_one_by_one();
         }
         self.add([Step::Heal]);
+        if mishaps == [Days] {
+            self.add([Step::Expire, Step::Heal]);
+        }
+    }
+
+    /// Some mishaps last beyond the timeouts of 30 s, and some for minutes.
+    fn linger(&mut self) {
+        let seconds = match self.random.below(16) {
+            0 => 60 + self.random.below(300),
+            1..4 => 5 + self.random.below(45),
+            _ => return,
+        };
+        self.add([Step::Linger(seconds)]);
     }
 
     fn strike(&mut self, mishap: Mishap, victim: Nth, is_alone: bool) {
@@ -267,7 +286,7 @@ impl Generator {
             WipedLogDir => self.add([end, Step::WipeLogDir(victim)]),
             ZeroedSector if self.random.chance(3) => {
                 // An isolated leader must truncate its log later, and then reads its producers again.
-                self.add([Step::Isolate(victim), Step::Wait(2000)]);
+                self.add([Step::Isolate(victim), Step::Wait(5000)]);
                 self.add([Step::ZeroSector(victim, self.long_topic())]);
             }
             ZeroedSector => {
@@ -297,6 +316,13 @@ impl Generator {
                 self.add([Step::SetClock(victim, 30), Step::Start(victim)]);
                 self.lead_for_a_while(victim, is_alone);
             }
+            Days => {
+                // No sum of three is so close to a week that the rest of a run would matter.
+                let days = self.random.pick(&[2, 6, 8, 30]);
+                let is_away = nodes > 1 && self.random.chance(2);
+                self.add(is_away.then_some(end));
+                self.add([Step::SkipDays(days)]);
+            }
             Misconfigured => {
                 self.add([end, Step::Misconfigure(victim), Step::Start(victim)]);
                 self.lead_for_a_while(victim, is_alone);
@@ -312,7 +338,7 @@ impl Generator {
                     self.add(all.skip(1).map(|other| Step::Cut(other, victim)));
                 }
                 // Longer than a session: a controller has fenced the nodes that it no longer hears.
-                self.add([Step::Wait(2500)]);
+                self.add([Step::Wait(6000)]);
             }
             SilentConnections => self.silence(victim),
             LateBytes => self.deliver_late(victim, is_alone),
@@ -443,7 +469,7 @@ impl Generator {
             // The last node comes late, so that the others decide without it.
             match left.len() {
                 0 => {}
-                1 => self.wait(0, 1500),
+                1 => self.wait(0, 4000),
                 _ => self.wait(0, 200),
             }
         }

@@ -29,10 +29,10 @@ impl Generator {
         let connections = self.connections();
         self.add([Step::Hold(victim, connections)]);
         if !is_alone {
-            self.wait(500, 2500);
+            self.wait(500, 6000);
         } else if self.random.chance(3) {
             // The bytes arrive in a later leader epoch of the same leader.
-            self.add([Step::Wait(500), Step::Isolate(victim), Step::Wait(2000)]);
+            self.add([Step::Wait(500), Step::Isolate(victim), Step::Wait(5000)]);
             self.add([Step::Heal, Step::Lead(victim), Step::Serve]);
         } else {
             // The bytes arrive after their retries.
@@ -45,7 +45,7 @@ impl Generator {
     pub(super) fn change_address(&mut self, victim: Nth) {
         self.add([Step::ChangeAddress(victim)]);
         // Before or after its session has ended.
-        self.wait(0, 2000);
+        self.wait(0, 5000);
         self.add([Step::Start(victim)]);
     }
 

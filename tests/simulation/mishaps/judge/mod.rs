@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use self::table::Row;
-use super::history::{Event, Fetch, Transaction, Update, Write};
+use super::history::{DAY, Event, Fetch, Transaction, Update, WEEK, Write};
 use super::history::{History, Key, Lookup, Outcome, Reading, RecordId, Register, Span, Time};
 use super::plan::{Flush, Plan, Topic};
 use klamm_base::ids::Offset;
@@ -104,7 +104,19 @@ impl<'a> Judge<'a> {
             until: Some(confirmed),
         };
         let may_be_lost = Row::of_records(self.plan).may_lose(span, &self.events_for(id));
-        (!may_be_lost && !self.may_be_in_deleted_topic(id)).then_some(offset)
+        (!may_be_lost && !self.may_be_in_deleted_topic(id) && !self.has_expired(id))
+            .then_some(offset)
+    }
+
+    fn has_expired(&self, id: RecordId) -> bool {
+        let write = &self.history.writes[id];
+        write.partition.0 != Topic::Compacted && self.history.is_older(write.span.from, WEEK)
+    }
+
+    /// Whether a retry may have come after `producer.id.expiration.ms`.
+    fn has_outlived_its_producer(&self, write: &Write) -> bool {
+        let Span { from, until } = write.span;
+        self.history.is_older(from, DAY) && until.is_none_or(|until| until >= from + DAY)
     }
 
     fn may_be_in_deleted_topic(&self, id: RecordId) -> bool {
@@ -145,8 +157,9 @@ impl<'a> Judge<'a> {
         for &(offset, id) in &reading.uncommitted {
             let write = &self.history.writes[id];
             // The bucket does not know the producers of the records that it brings back.
-            let may_be_repeated = self.plan.has_bucket()
+            let may_be_brought_back = self.plan.has_bucket()
                 && Row::of_records(self.plan).may_lose(write.span, &self.history.events);
+            let may_be_repeated = may_be_brought_back || self.has_outlived_its_producer(write);
             let is_repeated = !seen.insert(id);
             if (is_repeated && !may_be_repeated) || write.partition != reading.partition {
                 self.report(reading, format!("record {id} is repeated at {offset}"));
@@ -340,6 +353,13 @@ impl<'a> Judge<'a> {
 
     /// When an update was acknowledged; `None` if it was not, or may be lost.
     fn promised_since(&self, update: &Update) -> Option<Time> {
+        let is_offset = !matches!(
+            update.register,
+            Register::Setting | Register::LogStartOffset
+        );
+        if is_offset && self.history.is_older(update.span.from, WEEK) {
+            return None;
+        }
         if let Some(n) = update.transaction {
             return self.is_committed(Some(n)).and(self.commits[n]);
         }

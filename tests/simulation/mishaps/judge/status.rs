@@ -1,21 +1,17 @@
 //! The status must not say that everything works while a partition or a transaction makes no progress.
 //!
 //! A status is wrong only in the middle of a stall, because nodes need time to notice a stall, and clients
-//! need time to notice its end. Slowness is no stall: the times leave out most of the time in which the
-//! machine is starved, and the producer must also fail repeatedly, with growing timeouts. A stall
-//! on a badly starved machine is not judged at all.
+//! need time to notice its end. Slowness is no stall: the producer must also fail repeatedly, with growing timeouts.
 
 use std::time::Duration;
 
 use crate::mishaps::history::{CountedTime, History, Rounds, Status};
 
-/// The time that nodes have to notice a stall, and clients to notice its end. With the timeouts of a
-/// run, nodes need up to 4 s.
-pub const STALL: Duration = Duration::from_secs(6);
+/// The time that nodes have to notice a stall, and clients to notice its end. docs/guarantees.md promises 15 s,
+/// and a client may pause for 3 s.
+pub const STALL: Duration = Duration::from_secs(18);
 /// The number of rounds that must begin after a status, and fail.
 const FAILURES: usize = 3;
-/// Starved time counts a fifth, so this is about two seconds.
-const STARVATION: Duration = Duration::from_millis(400);
 
 /// A status has said that everything works, although a producer had made no progress for [`STALL`].
 struct Suspicion<'a> {
@@ -27,7 +23,7 @@ struct Suspicion<'a> {
 
 #[derive(PartialEq, Eq)]
 enum Verdict {
-    /// The stall has ended soon, or the machine may have caused it.
+    /// The stall has ended soon.
     Accepted,
     Wrong,
     Undecided,
@@ -45,11 +41,9 @@ fn suspicion<'a>(status: &'a Status, rounds: &'a Rounds) -> Option<Suspicion<'a>
         return None;
     }
     let mut failures = 0;
-    let mut starved = Duration::ZERO;
     let mut verdict = Verdict::Undecided;
     for round in rounds.all.iter().filter(|it| it.ended > stalled_since) {
-        starved += round.starved;
-        if round.has_succeeded || starved > STARVATION {
+        if round.has_succeeded {
             verdict = Verdict::Accepted;
             break;
         }

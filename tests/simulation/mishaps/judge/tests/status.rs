@@ -1,20 +1,23 @@
 //! Tests the rule for the status.
 
-use super::{assert_accepted, assert_reported, at};
-use crate::mishaps::history::{History, Round, Rounds, Status};
-use crate::mishaps::judge::status::is_undecided;
+use super::{assert_accepted, assert_reported};
+use crate::mishaps::history::{CountedTime, History, Round, Rounds, Status};
+use crate::mishaps::judge::status::{STALL, is_undecided};
 
 const WORKS: &str = "3 nodes: everything works, and any one node may stop.";
 
-/// Each character of `seconds` is a second: `+` ends a successful round, `-` ends a failed one, and a
-/// round continues through a space. The status takes from second 10 to second 11.
-fn history(summary: &str, seconds: &str) -> History {
+fn at(tick: u32) -> CountedTime {
+    STALL / 6 * tick
+}
+
+/// Each character of `ticks` is a tick: `+` ends a successful round, `-` ends a failed one, and a
+/// round continues through a space. The status takes from tick 10 to tick 11.
+fn history(summary: &str, ticks: &str) -> History {
     let mut rounds = Rounds::new("Transactions 1", at(0));
-    for (second, mark) in (1..).zip(seconds.chars()).filter(|(_, it)| *it != ' ') {
+    for (tick, mark) in (1..).zip(ticks.chars()).filter(|(_, it)| *it != ' ') {
         rounds.all.push(Round {
             begun: rounds.all.last().map_or(at(0), |it| it.ended),
-            ended: at(second),
-            starved: at(0),
+            ended: at(tick),
             has_succeeded: mark == '+',
         });
     }
@@ -32,7 +35,7 @@ fn history(summary: &str, seconds: &str) -> History {
 #[test]
 fn status_must_not_say_that_everything_works_during_a_stall() {
     let stall = "++------------------++";
-    let words = "Transactions 1 has made no progress for 8.0s";
+    let words = "Transactions 1 has made no progress for 24.0s";
     assert_reported(&history(WORKS, stall), words);
     let qualified = "3 nodes: everything works, but some replicas are not in sync.";
     assert_reported(&history(qualified, stall), words);
@@ -42,7 +45,7 @@ fn status_must_not_say_that_everything_works_during_a_stall() {
 #[test]
 fn producer_that_has_never_succeeded_is_stalled_since_its_start() {
     let mut history = history(WORKS, "--------------------");
-    assert_reported(&history, "no progress for 10.0s");
+    assert_reported(&history, "no progress for 30.0s");
     history.rounds[0].started = at(5);
     assert_accepted(&history);
 }
@@ -57,34 +60,21 @@ fn progress_of_another_producer_does_not_hide_a_stall() {
 
 #[test]
 fn status_may_miss_the_beginning_and_the_end_of_a_stall() {
-    for seconds in [
+    for ticks in [
         "+++++-------------------",
         "++--------+-------------",
         "++--------------+-------",
     ] {
-        let history = history(WORKS, seconds);
+        let history = history(WORKS, ticks);
         assert_accepted(&history);
-        assert!(!is_undecided(&history), "{seconds}");
+        assert!(!is_undecided(&history), "{ticks}");
     }
 }
 
 #[test]
-fn slow_rounds_on_a_starved_machine_are_no_stall() {
+fn slow_rounds_are_no_stall() {
     assert_accepted(&history(WORKS, "+                              +"));
     assert_accepted(&history(WORKS, "+-  -       -      -        -  +"));
-}
-
-#[test]
-fn starvation_excuses_only_the_stall_that_it_is_part_of() {
-    let starved_in = |round: usize| {
-        let mut history = history(WORKS, "++------------------++");
-        history.rounds[0].all[round].starved = at(1);
-        history
-    };
-    assert_accepted(&starved_in(5));
-    assert_accepted(&starved_in(14));
-    assert_reported(&starved_in(0), "no progress");
-    assert_reported(&starved_in(20), "no progress");
 }
 
 #[test]

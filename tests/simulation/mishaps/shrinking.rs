@@ -1,0 +1,115 @@
+//! Makes a failing plan smaller while it keeps its violation.
+//!
+//! Invariant: a correct cluster that passes a plan also passes the smaller ones. So a step that repairs or prepares
+//! something leaves only with its whole episode.
+
+use super::plan::{Plan, Step};
+use super::trial::Trial;
+
+/// Every change also changes the timing, so each plan gets several seeds.
+const SEEDS: u64 = 2;
+const MAX_RUNS: usize = 60;
+
+pub fn shrink(mut smallest: Trial) -> Trial {
+    let wanted = kind(&smallest.violations[0]);
+    let mut runs = 0..MAX_RUNS;
+    let mut next = 0;
+    while let Some(plan) = smaller(&smallest.plan).into_iter().nth(next) {
+        let seeds = (plan.seed..plan.seed + SEEDS).zip(&mut runs);
+        let mut trials = seeds.map(|(seed, _)| {
+            Trial::run(
+                Plan {
+                    seed,
+                    ..plan.clone()
+                },
+                smallest.bug,
+            )
+        });
+        match trials.find(|trial| trial.violations.iter().any(|it| kind(it) == wanted)) {
+            Some(trial) => smallest = trial,
+            None => next += 1,
+        }
+    }
+    smallest
+}
+
+/// The words of a violation, without numbers, times and the details in brackets.
+fn kind(violation: &str) -> Vec<String> {
+    let words = violation
+        .split(' ')
+        .take_while(|it| !it.starts_with(['(', '[', '{']));
+    words
+        .map(|word| {
+            word.split(|it: char| it.is_ascii_digit())
+                .next()
+                .unwrap_or_default()
+                .to_owned()
+        })
+        .collect()
+}
+
+/// The plans with one part less, the largest parts first.
+fn smaller(plan: &Plan) -> Vec<Plan> {
+    let mut all = Vec::new();
+    let mut add = |change: &dyn Fn(&mut Plan)| {
+        let mut changed = plan.clone();
+        change(&mut changed);
+        all.extend((changed != *plan).then_some(changed));
+    };
+    // An episode begins with its aim, in a whole cluster.
+    let mut bounds: Vec<usize> = (1..plan.steps.len())
+        .filter(|n| matches!(plan.steps[n - 1..], [Step::Heal, Step::Aim(_), ..]))
+        .collect();
+    if plan.link.is_none() && !bounds.is_empty() {
+        bounds = [&[0], &bounds[..], &[plan.steps.len()]].concat();
+        for episode in bounds.windows(2) {
+            add(&|plan| drop(plan.steps.drain(episode[0]..episode[1])));
+        }
+    }
+    for workload in &plan.workloads {
+        add(&|plan| plan.workloads.retain(|it| it != workload));
+    }
+    add(&|plan| plan.has_slow_links = false);
+    for n in (0..plan.steps.len()).filter(|n| is_optional(plan.steps[*n])) {
+        add(&|plan| drop(plan.steps.drain(n..=n)));
+    }
+    all
+}
+
+fn is_optional(step: Step) -> bool {
+    use Step::*;
+    !matches!(
+        step,
+        Aim(_) | Heal | Start(_) | Resume(_) | Release | Snapshot(_) | Join | Link(_)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mishaps::known::plan;
+    use crate::mishaps::plan::{Flush, Target, Workload};
+    use klamm_base::deliberate_bug::Bug;
+
+    #[test]
+    fn only_the_mishap_that_shows_a_bug_remains() {
+        use Step::*;
+        let aim = Aim(Target::Node(1));
+        let steps = [
+            aim,
+            Pause(0),
+            Heal,
+            aim,
+            SlowDown(0),
+            Serve,
+            Remount(0),
+            Wait(10),
+        ];
+        let plan = plan(1, Flush::OnAck, &[Workload::Settings], &[&steps]);
+        let smallest = shrink(Trial::run(plan, Some(Bug::BootIdProvesCache)));
+        assert!(smallest.violations[0].contains("is missing"));
+        assert_eq!(smallest.plan.workloads, []);
+        assert!(smallest.plan.steps.contains(&Remount(0)));
+        assert!(smallest.plan.steps.len() <= 4, "{}", smallest.report());
+    }
+}
