@@ -339,9 +339,9 @@ fn a_topic_becomes_compacted_and_the_cleaner_is_woken_while_the_broker_runs() {
 }
 
 #[test]
-fn a_million_commits_end_below_a_bound() {
+fn many_commits_end_below_a_bound() {
     const PARTITIONS: i32 = 500;
-    const REQUESTS: i64 = 2000;
+    let requests = i64::from(klamm_base::skip::repetitions(2000));
     let settings = [
         "offsets.topic.num.partitions=1",
         "offsets.topic.segment.bytes=1048576",
@@ -370,7 +370,7 @@ fn a_million_commits_end_below_a_bound() {
             .with_generation_id_or_member_epoch(-1)
             .with_topics(vec![topic])
     };
-    for offset in 1..=REQUESTS {
+    for offset in 1..=requests {
         let response = client.call(8, &commit(offset));
         assert!(
             response.topics[0]
@@ -380,7 +380,7 @@ fn a_million_commits_end_below_a_bound() {
         );
     }
     let dir = broker.log_of("__consumer_offsets", 0);
-    eventually("a million commits take no more than four segments", || {
+    eventually("all commits take no more than four segments", || {
         size_of(&dir) < 4 << 20
     });
     broker.kill();
@@ -389,7 +389,7 @@ fn a_million_commits_end_below_a_bound() {
     eventually("the coordinator is loaded", || {
         client.commit("other", "committed", 0).is_none()
     });
-    assert_eq!(client.committed("g", "committed"), Ok(REQUESTS));
+    assert_eq!(client.committed("g", "committed"), Ok(requests));
     broker.stop();
 }
 

@@ -1,4 +1,4 @@
-//! Tests that need something that not every machine has.
+//! Tests that need something that not every machine has, or more time than `cargo test` should take.
 
 use std::io::{self, Write};
 
@@ -7,10 +7,7 @@ use std::io::{self, Write};
 /// # Panics
 /// In CI, where every test must run.
 pub fn skip(why: &str) {
-    assert!(
-        std::env::var_os("CI").is_none(),
-        "this test must run in CI, but {why}"
-    );
+    assert!(!is_ci(), "this test must run in CI, but {why}");
     let test = std::thread::current();
     // Not `eprintln`, whose output is hidden for tests that pass.
     let _ = writeln!(
@@ -18,4 +15,14 @@ pub fn skip(why: &str) {
         "skipped {}: {why}",
         test.name().unwrap_or("a test")
     );
+}
+
+/// How often a test repeats its check: `in_ci` times in CI, and a fifth of that elsewhere.
+#[cfg(debug_assertions)]
+pub fn repetitions(in_ci: u32) -> u32 {
+    if is_ci() { in_ci } else { in_ci.div_ceil(5) }
+}
+
+fn is_ci() -> bool {
+    std::env::var_os("CI").is_some()
 }

@@ -94,8 +94,7 @@ mod tests {
     use crate::Cli;
 
     fn rewritten(line: &str) -> String {
-        let mut klamm = Cli::command();
-        klamm.build();
+        let klamm = Cli::command();
         let words = line.split(' ').map(OsString::from);
         let words = with_kafkas_options(&klamm, words);
         words

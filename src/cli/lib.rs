@@ -117,10 +117,9 @@ enum Command {
 }
 
 fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let mut klamm = Cli::command();
-    klamm.build();
+    let klamm = Cli::command();
     let words = arguments::with_kafkas_options(&klamm, words);
-    Cli::command()
+    klamm
         .try_get_matches_from(words)
         .and_then(|matches| {
             tips::remember_command(&matches);

@@ -28,7 +28,12 @@ fn guarantees_hold_while_the_broker_is_killed() {
 
 #[test]
 fn guarantees_hold_while_brokers_of_a_cluster_are_killed() {
-    check(3, None, &OF_PROCESSES.repeat(2), 11);
+    check(
+        3,
+        None,
+        &OF_PROCESSES.repeat(klamm_base::skip::repetitions(2) as usize),
+        11,
+    );
 }
 
 #[test]

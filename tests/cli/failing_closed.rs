@@ -371,7 +371,7 @@ fn accidents_never_admit_more_clients() {
         );
         assert!(before.len() <= 2, "{before:?}");
         let mut runner = TestRunner::new(Config {
-            cases: 10,
+            cases: klamm_base::skip::repetitions(10),
             rng_seed: RngSeed::Fixed(seed),
             max_shrink_iters: 20,
             failure_persistence: None,

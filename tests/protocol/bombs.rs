@@ -103,7 +103,7 @@ impl Visit for Bombs {
         R::Response: Debug + Default + PartialEq,
     {
         for version in versions::<R>() {
-            for _ in 0..4 {
+            for _ in 0..klamm_base::skip::repetitions(4) {
                 let body = encode::<R>(&dream(self.random.number(), version), version);
                 let body = &body[..body.len().min(600)];
                 for at in 0..body.len() {
@@ -116,7 +116,7 @@ impl Visit for Bombs {
                     }
                 }
             }
-            for length in 0..200 {
+            for length in 0..klamm_base::skip::repetitions(200) {
                 let noise: Vec<u8> = (0..length).map(|_| self.random.number() as u8).collect();
                 self.attack::<R>(version, &noise);
                 let calm: Vec<u8> = (0..length).map(|_| self.random.below(4) as u8).collect();

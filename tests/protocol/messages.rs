@@ -53,7 +53,7 @@ fn takes_null_too_early(api_key: i16, version: i16) -> bool {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: klamm_base::skip::repetitions(256), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn every_request_at_every_version_is_walked_to_its_end(seed: u64) {
@@ -102,7 +102,7 @@ impl Visit for WalkResponses {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: klamm_base::skip::repetitions(128), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn every_response_of_a_source_is_walked_to_its_end(seed: u64) {

@@ -1,4 +1,5 @@
 //! Clusters on simulated disks and clocks, under seeded faults.
 
 mod mishaps;
+mod simulator;
 mod stepwise;

@@ -120,7 +120,4 @@ fn scope(resource: &ConfigResource) -> &'static Scope {
 }
 
 /// Loggers are the modules of a broker. This command does not know their names.
-static LOGGERS: Scope = Scope {
-    name: "logger",
-    areas: &[],
-};
+static LOGGERS: Scope = Scope::new("logger", &[]);

@@ -645,7 +645,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, max_shrink_iters: 2000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: klamm_base::skip::repetitions(400), max_shrink_iters: 2000, ..ProptestConfig::default() })]
 
     #[test]
     fn random_operations_with_compaction_match_the_model(

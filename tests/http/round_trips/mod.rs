@@ -23,7 +23,7 @@ const RECORDS: usize = 8;
 
 fn seeds() -> Range<u32> {
     let Ok(text) = std::env::var("ROUND_TRIPS") else {
-        return 0..12;
+        return 0..klamm_base::skip::repetitions(12);
     };
     let (first, end) = text.split_once("..").expect("a range such as 100..200");
     first.parse().unwrap()..end.parse().unwrap()

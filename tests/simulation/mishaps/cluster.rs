@@ -40,12 +40,24 @@ const SMALL_WINDOWS: [&str; 2] = [
     "replica.fetch.max.bytes=512",
     "replica.fetch.response.max.bytes=4096",
 ];
-const UPLOADS: [&str; 5] = [
+/// For [`Plan::interval`]. Upkeep is frequent, so that it meets the mishaps.
+const UPKEEP: [(&str, u64); 4] = [
+    ("replica.high.watermark.checkpoint.interval.ms", 1000),
+    ("log.retention.check.interval.ms", 1000),
+    ("log.cleaner.backoff.ms", 500),
+    (
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+        1000,
+    ),
+];
+const UPKEEP_OF_UPLOADS: [(&str, u64); 2] = [
+    ("remote.copy.interval.ms", 500),
+    ("log.retention.check.interval.ms", 300),
+];
+const UPLOADS: [&str; 3] = [
     "remote.log.storage.url=s3://in-memory",
-    "remote.copy.interval.ms=500",
     "remote.log.delete.delay.ms=1000",
     "log.segment.delete.delay.ms=300",
-    "log.retention.check.interval.ms=300",
 ];
 
 pub struct Cluster {
@@ -135,7 +147,10 @@ impl Cluster {
         if self.plan.has_slow_links {
             settings.extend(SMALL_WINDOWS.map(String::from));
         }
+        let interval = |(name, ms)| format!("{name}={}", self.plan.interval(ms));
+        settings.extend(UPKEEP.map(interval));
         if self.plan.has_bucket() {
+            settings.extend(UPKEEP_OF_UPLOADS.map(interval));
             settings.extend(UPLOADS.map(String::from));
         }
         settings.extend_from_slice(&self.settings);

@@ -33,11 +33,11 @@ mod tests {
         let unrelated = [
             "queue-0 on node 1: the share group never got record 7 at 3",
             "the process has ended early: exit status: 1",
-            "start: not within 40s: all nodes start: node 2 is starting",
-            "start: not within 40s: all clients are served: Settings (), producer of plain-0 ()",
-            "step 2, Heal: not within 40s: the cluster heals: the quorum has 2 voters",
-            "step 2, Serve: not within 40s: all clients are served: consumer of plain-0 ()",
-            "not within 40s: node 1 answers: 127.64.0.1:26000 does not answer Fetch",
+            "start: not within 100s: all nodes start: node 2 is starting",
+            "start: not within 100s: all clients are served: Settings (), producer of plain-0 ()",
+            "step 2, Heal: not within 100s: the cluster heals: the quorum has 2 voters",
+            "step 2, Serve: not within 100s: all clients are served: consumer of plain-0 ()",
+            "not within 100s: node 1 answers: 127.64.0.1:26000 does not answer Fetch",
         ];
         for (bug, expected, _) in known::plans() {
             assert!(!unrelated.iter().any(|it| expected.matches(it)), "{bug:?}");

@@ -36,6 +36,11 @@ pub fn plans() -> Vec<(Bug, Expected, Plan)> {
 /// The seed with which its plan shows a bug.
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
+        Bug::LateMarker
+        | Bug::LostFlushWakeUp
+        | Bug::SharedProducerIds
+        | Bug::DeletionsBeforeOffsets => 1,
+        Bug::MissingLogIsComplete | Bug::IncompleteProducerState => 7,
         _ => 0,
     }
 }

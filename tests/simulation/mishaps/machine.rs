@@ -16,17 +16,13 @@ use klamm_network::peer::kept_secret;
 
 const SECRET: &str = "the-secret-of-the-mishaps";
 
-/// All timeouts have their defaults. Files are small and upkeep is frequent, so that it meets the mishaps.
+/// All timeouts have their defaults. Files and buffers are small.
 const SETTINGS: &[&str] = &[
     "auto.create.topics.enable=false",
     "auto.leader.rebalance.enable=false",
     "auto.balance.enable=false",
-    "replica.high.watermark.checkpoint.interval.ms=1000",
-    "log.retention.check.interval.ms=1000",
     "log.index.interval.bytes=512",
     "log.scrub.bytes.per.second=67108864",
-    "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000",
-    "log.cleaner.backoff.ms=500",
     "log.cleaner.dedupe.buffer.size=1100000",
     "num.recovery.threads.per.data.dir=1",
     "offsets.topic.num.partitions=1",
@@ -53,6 +49,8 @@ pub struct Machine {
     pub was_wiped: bool,
     /// Its node starts with the URL of an empty bucket.
     pub is_misdirected: bool,
+    /// A write-back has failed since its node has started.
+    pub has_lost_writes: bool,
     /// The position of the log directory in which all changes fail.
     failed_log_dir: Option<usize>,
     boots: u64,
@@ -75,6 +73,7 @@ impl Machine {
             was_set_back: false,
             was_wiped: false,
             is_misdirected: false,
+            has_lost_writes: false,
             failed_log_dir: None,
             boots: 0,
             starts: 0,

@@ -59,7 +59,7 @@ use klamm_simulator::child::seeds_in;
 /// One seed of each kind: plain, with a bucket, about the network, and with a link.
 const DEFAULT_SEEDS: Range<u64> = 0..4;
 /// Any change of the code changes the timing of a seed. If it no longer shows its bug, this many follow it.
-const SPARE_SEEDS: u64 = 40;
+const SPARE_SEEDS: u64 = 60;
 
 fn is_set(variable: &str) -> bool {
     std::env::var_os(variable).is_some()
@@ -90,7 +90,7 @@ fn seeds() {
 }
 
 #[test]
-#[ignore = "takes a minute, so only .ci/run runs it"]
+#[ignore = "takes minutes, so only .ci/run runs it"]
 fn every_kind_of_mishap() {
     let seeds = [
         generator::covering_seeds(),

@@ -400,6 +400,8 @@ impl Pair {
         let promoted = self.ended.last_mut().ok_or("nothing was promoted")?;
         let adopt = async || {
             let response = links::send(&client, &request).await?;
+            // A node of the source refuses until it has learnt that the first link is deleted.
+            links::check_altered(&request, &response)?;
             for topic in self.plan.topics() {
                 let mut notes = response.notes.iter().filter(|it| it.group.is_none());
                 if let Some(note) = notes.find(|it| it.topic.as_deref() == Some(topic.name())) {
@@ -407,7 +409,7 @@ impl Pair {
                     promoted.not_adopted.insert(topic, note.text.clone());
                 }
             }
-            links::check_altered(&request, &response)
+            Ok::<_, Failure>(())
         };
         self.patience.until("the topics are adopted", adopt).await?;
         self.await_mirrors().await?;

@@ -44,6 +44,16 @@ impl Plan {
         })
     }
 
+    /// An interval of upkeep in milliseconds, such as that of uploads. A long run has longer ones, because it
+    /// would otherwise have thousands of files.
+    pub fn interval(&self, shortest_ms: u64) -> u64 {
+        let seconds = self.steps.iter().map(|step| match step {
+            Step::Linger(seconds) => *seconds,
+            _ => 0,
+        });
+        shortest_ms * (1 + seconds.sum::<u64>() / 15).min(12)
+    }
+
     pub fn min_in_sync(&self) -> usize {
         self.replicas.div_ceil(2)
     }
@@ -327,6 +337,8 @@ pub enum Step {
     Start(Nth),
     /// An orderly stop.
     Stop(Nth),
+    /// Only begins an orderly stop.
+    Terminate(Nth),
     Kill(Nth),
     Pause(Nth),
     Resume(Nth),
@@ -375,6 +387,8 @@ pub enum Step {
     Isolate(Nth),
     /// Blocks the connections that nodes and clients open to a node. Its own connections work.
     ClosePort(Nth),
+    /// Ends all cuts, and opens all ports.
+    Reconnect,
     /// Blocks the transaction markers that the node sends or gets, also on new connections.
     CutMarkers(Nth),
     /// Existing connections stay open, but never deliver anything again, even after `Heal`. New ones work.

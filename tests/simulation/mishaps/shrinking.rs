@@ -80,7 +80,7 @@ fn is_optional(step: Step) -> bool {
     use Step::*;
     !matches!(
         step,
-        Aim(_) | Heal | Start(_) | Resume(_) | Release | Snapshot(_) | Join | Link(_)
+        Aim(_) | Heal | Start(_) | Resume(_) | Reconnect | Release | Snapshot(_) | Join | Link(_)
     )
 }
 

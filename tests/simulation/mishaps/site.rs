@@ -146,8 +146,15 @@ impl Site {
                 self.cluster.machines.iter().for_each(Machine::write_back);
             }
             Step::Start(n) if self.machine(n).is_lost => {}
-            Step::Start(n) => self.cluster.start(self.index(n)),
+            Step::Start(n) => {
+                // A recovery ends at the lost bytes, so the unflushed records behind them are lost now.
+                if std::mem::take(&mut self.machine(n).has_lost_writes) {
+                    self.harm(n, Loss::Unflushed);
+                }
+                self.cluster.start(self.index(n));
+            }
             Step::Stop(n) => self.cluster.stop(self.index(n)).await?,
+            Step::Terminate(n) => _ = self.machine(n).terminate(),
             Step::Kill(n) => self.machine(n).kill(),
             Step::Pause(n) => self.machine(n).change(|it| it.is_paused = true),
             Step::Resume(n) => self.machine(n).change(|it| it.is_paused = false),
@@ -166,6 +173,7 @@ impl Site {
             }
             Step::FailWriteBack(n) => {
                 self.machine(n).disk.fail_write_back();
+                self.machine(n).has_lost_writes = true;
                 self.harm(n, Loss::Unflushed);
             }
             Step::Wipe(n) => {
@@ -264,6 +272,7 @@ impl Site {
                 let scope = Scope::Peers(self.id(n), connections);
                 self.cluster.network.hold(scope);
             }
+            Step::Reconnect => self.cluster.network.mend(),
             Step::Release => self.cluster.network.release(),
             Step::ChangeAddress(n) => self.machine(n).change_address(),
             Step::SlowLookUps(n) => self.machine(n).change(|it| it.has_slow_look_ups = true),

@@ -95,7 +95,8 @@ fn run_all(seeds: std::ops::Range<u64>) -> (Summary, Vec<String>) {
 #[test]
 fn seeds() {
     let range = klamm_simulator::child::seeds_in("SIMULATION");
-    let (summary, failures) = run_all(range.unwrap_or(0..200));
+    let (summary, failures) =
+        run_all(range.unwrap_or(0..klamm_base::skip::repetitions(200).into()));
     println!("{summary:?}");
     assert!(
         failures.is_empty(),

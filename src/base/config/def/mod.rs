@@ -12,6 +12,9 @@
 //! The braces contain methods of [`Key`]. The default `null` is Kafka's null. Only keys that the
 //! code uses are declared, and topic keys of Kafka that allow a single value.
 
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
 use super::key::{Allowed, Key};
 use crate::nearest::nearest;
 
@@ -53,12 +56,13 @@ pub struct Scope {
     /// The resource type in error messages: `topic`, `broker`, `group`.
     pub name: &'static str,
     pub areas: &'static [&'static Area],
+    by_name: OnceLock<BTreeMap<&'static str, &'static Key>>,
 }
 
 /// Keys of a broker, which are the keys of the configuration file. Some can be changed at run time.
-pub static BROKER: Scope = Scope {
-    name: "broker",
-    areas: &[
+pub static BROKER: Scope = Scope::new(
+    "broker",
+    &[
         &node::NodeConfig::AREA,
         &network::NetworkConfig::AREA,
         &http::HttpConfig::AREA,
@@ -78,34 +82,40 @@ pub static BROKER: Scope = Scope {
         &streams::StreamsConfig::AREA,
         &transaction::TransactionCoordinatorConfig::AREA,
     ],
-};
+);
 
-pub static TOPIC: Scope = Scope {
-    name: "topic",
-    areas: &[&topic::TopicConfig::AREA],
-};
+pub static TOPIC: Scope = Scope::new("topic", &[&topic::TopicConfig::AREA]);
 
-pub static GROUP: Scope = Scope {
-    name: "group",
-    areas: &[
+pub static GROUP: Scope = Scope::new(
+    "group",
+    &[
         &group::ConsumerGroupConfig::AREA,
         &share::ShareGroupConfig::AREA,
         &streams::StreamsGroupConfig::AREA,
     ],
-};
+);
 
-pub static CLIENT_METRICS: Scope = Scope {
-    name: "client metrics",
-    areas: &[&client_metrics::SubscriptionConfig::AREA],
-};
+pub static CLIENT_METRICS: Scope = Scope::new(
+    "client metrics",
+    &[&client_metrics::SubscriptionConfig::AREA],
+);
 
 impl Scope {
+    pub const fn new(name: &'static str, areas: &'static [&'static Area]) -> Self {
+        Self {
+            name,
+            areas,
+            by_name: OnceLock::new(),
+        }
+    }
+
     pub fn keys(&self) -> impl Iterator<Item = &'static Key> + use<> {
         self.areas.iter().flat_map(|area| area.keys)
     }
 
     pub fn find(&self, name: &str) -> Option<&'static Key> {
-        self.keys().find(|key| key.name == name)
+        let index = || self.keys().map(|key| (key.name, key)).collect();
+        self.by_name.get_or_init(index).get(name).copied()
     }
 
     /// The declared name that is most similar to `name`, if it is similar enough. Never suggests

@@ -1,7 +1,7 @@
 //! State of the simulated disk: inodes with their durable contents and their later changes in
 //! order.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Weak;
@@ -32,6 +32,8 @@ pub(super) struct State {
     pub mount: u64,
     pub now: TimestampMs,
     pub inodes: HashMap<u64, Inode>,
+    /// The inodes that take space. Removed ones stay in `inodes`, because a crash may bring them back.
+    linked: BTreeSet<u64>,
     pub locks: HashMap<PathBuf, (Weak<()>, String)>,
 }
 
@@ -50,7 +52,6 @@ pub(super) struct FileInode {
     /// Space allocated for the file, up to this offset.
     pub reserved: usize,
     pub modified: TimestampMs,
-    pub unlinked: bool,
     /// A write-back has failed, and no sync has reported it yet.
     pub has_error: bool,
 }
@@ -199,6 +200,7 @@ impl State {
         }
         Self {
             inodes,
+            linked: self.linked.clone(),
             capacity: self.capacity,
             now: self.now,
             mount: self.mount,
@@ -291,15 +293,16 @@ impl State {
         let ino = self.inodes.len() as u64;
         self.set_name(path, |name| NameChange::Set(name, ino))?;
         self.inodes.insert(ino, inode);
+        self.linked.insert(ino);
         Ok(ino)
     }
 
     pub fn used(&self) -> u64 {
-        let linked = |inode: &Inode| match inode {
-            Inode::File(file) if !file.unlinked => file.content.len().max(file.reserved) as u64,
+        let size = |ino: &u64| match &self.inodes[ino] {
+            Inode::File(file) => file.content.len().max(file.reserved) as u64,
             _ => 0,
         };
-        self.inodes.values().map(linked).sum()
+        self.linked.iter().map(size).sum()
     }
 
     pub fn free(&self) -> usize {
@@ -309,9 +312,7 @@ impl State {
     }
 
     pub fn unlink(&mut self, ino: u64) {
-        if let Some(Inode::File(file)) = self.inodes.get_mut(&ino) {
-            file.unlinked = true;
-        }
+        self.linked.remove(&ino);
     }
 }
 

@@ -148,7 +148,7 @@ impl Task {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: klamm_base::skip::repetitions(400), ..ProptestConfig::default() })]
 
     #[test]
     fn random_requests_keep_the_invariants(version in 0..3i16, steps in proptest::collection::vec(step(), 1..80), near_the_end: bool) {

@@ -36,7 +36,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, max_shrink_iters: 2000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: klamm_base::skip::repetitions(200), max_shrink_iters: 2000, ..ProptestConfig::default() })]
 
     #[test]
     fn random_operations_match_the_model(

@@ -59,19 +59,21 @@ pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
     // A mirror may stop if it is behind by more than this.
     let tombstone_ms = if plan.link.is_some() { "2000" } else { "200" };
     let min_in_sync = plan.min_in_sync().to_string();
+    let [compacted_ms, tiered_ms, other_ms] =
+        [300, 500, 2000].map(|ms| plan.interval(ms).to_string());
     let topic = |topic: Topic| {
-        let own: &[_] = match topic {
+        let own: &[(&str, &str)] = match topic {
             Topic::Compacted => &[
                 ("cleanup.policy", "compact"),
-                ("segment.ms", "300"),
+                ("segment.ms", &compacted_ms),
                 ("delete.retention.ms", tombstone_ms),
                 ("min.cleanable.dirty.ratio", "0.01"),
             ],
             _ if plan.has(Workload::Tiering) && plan.rolls_segments() => {
-                &[("local.retention.ms", "100"), ("segment.ms", "500")]
+                &[("local.retention.ms", "100"), ("segment.ms", &tiered_ms)]
             }
             _ if plan.has(Workload::Tiering) => &[("local.retention.ms", "100")],
-            _ if plan.rolls_segments() => &[("segment.ms", "2000")],
+            _ if plan.rolls_segments() => &[("segment.ms", &other_ms)],
             _ => &[],
         };
         let common = [("flush", flush), ("min.insync.replicas", &min_in_sync)];

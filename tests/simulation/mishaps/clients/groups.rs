@@ -67,7 +67,7 @@ impl GroupMember {
     }
 }
 
-/// For members that were cancelled. Their sessions would last longer than the patience of a step.
+/// For members that were cancelled. Their sessions would last another 45 s.
 pub async fn remove_members(client: &mut Client) -> Attempt<()> {
     const LEAVING: i32 = -1;
     let reader = ConsumerGroupHeartbeatRequest::default()

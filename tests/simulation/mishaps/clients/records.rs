@@ -217,11 +217,14 @@ pub async fn check_expired(client: &mut Client, partition: Partition) -> Attempt
         return Err(Failure::Other(format!("{partition} returns no record")));
     };
     let history = client.recorder.history();
-    if history.writes[id]
-        .span
-        .until
-        .is_some_and(|it| history.is_older(it, WEEK))
-    {
+    let is_old = |time| history.is_older(time, WEEK);
+    // A later upload may have put it into one object with new records.
+    let upload = history
+        .uploads
+        .iter()
+        .rfind(|it| it.partition == partition && is_old(it.answered));
+    let may_share_object = upload.is_some_and(|it| offset >= it.end);
+    if history.writes[id].span.until.is_some_and(is_old) && !may_share_object {
         return Err(Failure::Other(format!(
             "{partition} still has record {id} at {offset}"
         )));

@@ -15,6 +15,12 @@ pub enum Mishap {
     PowerOne,
     PowerTwo,
     PowerAll,
+    /// One node or all fail again and again, mostly while they start.
+    CrashLoop,
+    /// One node or all fail during an orderly stop.
+    InterruptedStop,
+    /// One node after another is cut off, paused or killed, for about as long as a timeout.
+    Flapping,
     Remount,
     FailedWriteBack,
     /// For longer than `delete.retention.ms`.
@@ -90,6 +96,9 @@ impl Mishap {
         PowerOne,
         PowerTwo,
         PowerAll,
+        CrashLoop,
+        InterruptedStop,
+        Flapping,
         Remount,
         FailedWriteBack,
         Away,
@@ -136,7 +145,7 @@ impl Mishap {
     pub(super) fn fits(self, plan: &Plan) -> bool {
         match self {
             Kill | Pause | Stop | PowerAll | Remount | FailedWriteBack => true,
-            Full | Hung | FailedLogDir | RollBack => true,
+            Full | Hung | FailedLogDir | RollBack | CrashLoop | InterruptedStop => true,
             // The last copy of a damaged record stays unreadable.
             Damage | ZeroedSector => plan.replicas == 3,
             Shortened => plan.replicas > 1,
@@ -160,7 +169,7 @@ impl Mishap {
             && !self.damages()
             && !matches!(self, KillAll | StopAll | PowerTwo | PowerAll | Cut | LostLargePackets)
             // These may end in a power failure of all nodes.
-            && !matches!(self, Relocation | Growth | Removal)
+            && !matches!(self, Relocation | Growth | Removal | CrashLoop | InterruptedStop)
             && !self.disturbs_the_store()
     }
 
@@ -174,7 +183,7 @@ impl Mishap {
     /// Whether it makes nodes connect again, and cannot lose data.
     pub(super) fn only_interrupts(self) -> bool {
         self.is_partial_network_failure()
-            || matches!(self, Kill | Pause | Cut | Isolated | ClosedPort)
+            || matches!(self, Kill | Pause | Cut | Isolated | ClosedPort | Flapping)
     }
 
     /// Whether producers may stall although all nodes run, which the status could miss.

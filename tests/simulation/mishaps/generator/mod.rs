@@ -3,6 +3,7 @@
 pub mod link;
 mod mishap;
 mod network;
+mod timing;
 
 pub use self::mishap::Mishap;
 use self::mishap::Mishap::*;
@@ -257,6 +258,9 @@ impl Generator {
                     self.add(all.skip(1).map(Step::Start).chain([Step::Serve]));
                 }
             }
+            CrashLoop => self.crash_repeatedly(victim),
+            InterruptedStop => self.interrupt_stop(victim),
+            Flapping => self.flap(victim),
             Remount => self.add([Step::Remount(victim)]),
             FailedWriteBack => {
                 self.add([Step::FailWriteBack(victim)]);

@@ -85,7 +85,11 @@ impl Judge<'_> {
         let mut transfers = Transfers::new();
         for (id, write) in history.writes.iter().enumerate() {
             let is_kept = !Row::of_records(self.plan).may_lose(write.span, &history.events);
-            if LASTING.contains(&write.partition.0) && write.offset.is_some() && is_kept {
+            if LASTING.contains(&write.partition.0)
+                && write.offset.is_some()
+                && is_kept
+                && !self.has_expired(id)
+            {
                 transfers.entry(write.transaction).or_default().push(id);
             }
         }
@@ -157,7 +161,7 @@ impl Judge<'_> {
         };
         for id in self.uploaded.keys().filter(|id| !in_bucket.contains(id)) {
             let partition = self.history.writes[*id].partition;
-            if !matches!(partition.0, Topic::Compacted | Topic::Trimmed) {
+            if !matches!(partition.0, Topic::Compacted | Topic::Trimmed) && !self.has_expired(*id) {
                 let what =
                     format!("{partition}: record {id} was uploaded, and has left the bucket");
                 self.violations.push(what);

@@ -289,7 +289,9 @@ impl<'a> Judge<'a> {
             let write = &self.history.writes[id];
             let what = if self.is_committed(write.transaction) == Some(false) {
                 "it is aborted"
-            } else if self.promised_offset(id).is_some_and(|it| it != offset) {
+            } else if self.promised_offset(id).is_some_and(|it| it != offset)
+                && !self.has_outlived_its_producer(write)
+            {
                 "it was acknowledged at another offset"
             } else {
                 continue;

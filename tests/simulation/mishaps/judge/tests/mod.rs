@@ -9,8 +9,8 @@ use super::judge;
 use super::table::Row;
 use crate::mishaps::history::Event::{Harm, Settled, WrittenBack};
 use crate::mishaps::history::Loss::{Anything, Since, Unflushed, Unnoticed};
+use crate::mishaps::history::{DAY, Fetch, Time, Transaction, Update, Write};
 use crate::mishaps::history::{Event, History, Key, Lookup, Outcome, Reading, Register, Span};
-use crate::mishaps::history::{Fetch, Time, Transaction, Update, Write};
 use crate::mishaps::plan::Flush::{self, Auto, Background, OnAck};
 use crate::mishaps::plan::{Partition, Plan, Topic};
 
@@ -344,4 +344,32 @@ fn share_group_must_get_every_record() {
     let mut history = history(Topic::Queue);
     history.delivered.extend([0, 2]);
     assert_reported(&history, "never got record 1");
+}
+
+#[test]
+fn only_a_skipped_week_excuses_a_missing_record_and_not_in_a_compacted_topic() {
+    let emptied = |topic, days| {
+        let mut history = history(topic);
+        history.skipped_to = DAY * days;
+        for reading in &mut history.readings {
+            reading.uncommitted.clear();
+            reading.committed.clear();
+        }
+        history
+    };
+    assert_accepted(&emptied(Topic::Plain, 8));
+    assert_reported(&emptied(Topic::Plain, 6), "is missing");
+    assert_reported(&emptied(Topic::Compacted, 8), "is missing");
+}
+
+#[test]
+fn only_a_retry_after_a_skipped_day_may_repeat_a_record() {
+    let mut history = history(Topic::Plain);
+    history.skipped_to = DAY * 2;
+    for reading in &mut history.readings {
+        reading.uncommitted.push((3, 2));
+    }
+    assert_reported(&history, "is repeated");
+    history.writes[2].span.until = Some(DAY * 2);
+    assert_accepted(&history);
 }
