@@ -66,10 +66,15 @@ pub fn seeds_in(variable: &str) -> Option<Range<u64>> {
             panic!("{variable} is {text:?}; write a seed like 7, or a range like 0..100")
         })
     };
-    Some(match text.split_once("..") {
+    let seeds = match text.split_once("..") {
         Some((from, to)) => parse(from)..parse(to),
         None => parse(&text)..parse(&text) + 1,
-    })
+    };
+    assert!(
+        !seeds.is_empty(),
+        "{variable} is {text:?}, which has no seed"
+    );
+    Some(seeds)
 }
 
 /// The seed that [`simulate`] is running.

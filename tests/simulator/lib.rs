@@ -15,6 +15,7 @@ mod kernel;
 mod process;
 mod turns;
 
+use std::ffi::CStr;
 use std::time::{Duration, Instant};
 
 use self::kernel::Kernel;
@@ -64,4 +65,9 @@ pub fn set_network(network: impl Network + 'static) {
 /// Offers the held packets to the [`Network`] again.
 pub fn network_has_changed() {
     with_kernel(|kernel| kernel.tcp.offer_held(kernel.threads.now()));
+}
+
+/// From now on, opening the first file opens the second one.
+pub fn substitute_file(path: &CStr, substitute: &CStr) {
+    with_kernel(|kernel| kernel.substitutes.insert(path.into(), substitute.into()));
 }

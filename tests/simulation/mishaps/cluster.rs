@@ -169,6 +169,10 @@ impl Cluster {
         if let Some(error) = error {
             info!("node {} has ended: {error}", self.machines[n].id());
         }
+        // A recovery ends at the lost bytes, so the unflushed records behind them are lost now.
+        if std::mem::take(&mut self.machines[n].has_lost_writes) {
+            self.record(Event::Harm(self.machines[n].id(), Loss::Unflushed));
+        }
         // The manual requires `--join` of an empty first node if no member can call it.
         let is_alone = self.machines.iter().all(|it| it.state() != State::Serving);
         self.machines[n].joins |= is_alone && self.machines[n].was_wiped;
@@ -245,7 +249,10 @@ impl Cluster {
         for n in 0..self.machines.len() {
             // A failed directory stays offline until the next start.
             let was_misdirected = std::mem::take(&mut self.machines[n].is_misdirected);
-            if self.machines[n].repair_log_dir() || was_misdirected {
+            if self.machines[n].repair_log_dir()
+                || was_misdirected
+                || self.machines[n].is_stopping()
+            {
                 self.stop(n).await?;
             }
         }

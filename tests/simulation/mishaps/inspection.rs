@@ -61,7 +61,10 @@ pub async fn inspect(
     for &(id, address) in nodes {
         tracing::info!("reading from node {id}");
         let answer = async || read_node(plan, client, id, address, topics).await;
-        patience.until(format!("node {id} answers"), answer).await?;
+        patience
+            .for_leads()
+            .until(format!("node {id} answers"), answer)
+            .await?;
     }
     if plan.has(Workload::ShareGroup) {
         drain(SHARE_GROUP, client, patience).await?;

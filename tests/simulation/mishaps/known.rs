@@ -618,3 +618,14 @@ pub fn short_outage() -> Plan {
         &[&steps],
     )
 }
+
+/// A leader and follower fails while the other replicas ask it about their tombstones.
+pub fn compaction_during(failure: Step) -> Plan {
+    let steps = [Aim(Target::Controller), failure, Wait(1000), Linger(9)];
+    plan(
+        3,
+        Flush::OnAck,
+        &[Workload::Transactions, Workload::Compaction],
+        &[&steps],
+    )
+}

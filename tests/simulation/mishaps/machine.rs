@@ -15,6 +15,7 @@ use klamm_base::random::Random;
 use klamm_network::peer::kept_secret;
 
 const SECRET: &str = "the-secret-of-the-mishaps";
+const MEMORY: u64 = 512 << 20;
 
 /// All timeouts have their defaults. Files and buffers are small.
 const SETTINGS: &[&str] = &[
@@ -157,6 +158,10 @@ impl Machine {
         is_responsive
     }
 
+    pub fn is_stopping(&self) -> bool {
+        self.process.as_ref().is_some_and(Process::is_stopping)
+    }
+
     pub fn kill(&mut self) {
         if let Some(process) = self.process.take() {
             process.kill();
@@ -279,4 +284,13 @@ pub fn keep_secret() -> std::io::Result<()> {
     let dir = data_dirs()[0].join("metadata");
     std::fs::create_dir_all(&dir)?;
     std::fs::write(dir.join(kept_secret::FILE_NAME), SECRET)
+}
+
+/// Gives all nodes the same memory limit on every machine, because their buffers and so their timing depend on it.
+pub fn limit_memory() -> std::io::Result<()> {
+    std::fs::write("memory.max", MEMORY.to_string())?;
+    std::fs::write("mounts", "1 1 0:1 / /proc/self/cwd rw - cgroup2 none rw")?;
+    klamm_simulator::substitute_file(c"/proc/self/mountinfo", c"mounts");
+    assert_eq!(klamm_base::memory::total(), MEMORY);
+    Ok(())
 }

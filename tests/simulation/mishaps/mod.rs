@@ -51,7 +51,7 @@ use parking_lot::Mutex;
 
 use self::expected::Expected;
 use self::generator::Mishap;
-use self::plan::Plan;
+use self::plan::{Hang, Plan, Step};
 use self::trial::{Trial, in_parallel, variants};
 use klamm_base::deliberate_bug::Bug;
 use klamm_simulator::child::seeds_in;
@@ -62,7 +62,7 @@ const DEFAULT_SEEDS: Range<u64> = 0..4;
 const SPARE_SEEDS: u64 = 60;
 
 fn is_set(variable: &str) -> bool {
-    std::env::var_os(variable).is_some()
+    std::env::var_os(variable).is_some_and(|value| value != "0")
 }
 
 #[test]
@@ -116,6 +116,7 @@ fn assert_plans_pass(bug: Option<Bug>, nth: impl Fn(usize) -> Option<Plan> + Syn
         true
     });
     let times = times.into_inner();
+    assert!(!times.is_empty(), "the variables leave no seed to run");
     let simulated: Duration = times.iter().sum();
     println!(
         "{} runs have simulated {simulated:.0?} in {:.0?}",
@@ -125,7 +126,11 @@ fn assert_plans_pass(bug: Option<Bug>, nth: impl Fn(usize) -> Option<Plan> + Syn
     let mut failed = failed.into_inner();
     failed.sort_by_key(|trial| trial.plan.seed);
     let seeds: Vec<u64> = failed.iter().map(|trial| trial.plan.seed).collect();
-    if let Some(first) = failed.into_iter().next().filter(|_| !is_set("MISHAPS_LOG")) {
+    if let Some(first) = failed
+        .into_iter()
+        .next()
+        .filter(|_| !is_set("MISHAPS_LOG") && !is_set("MISHAPS_TWICE"))
+    {
         println!(
             "the smallest plan that fails like the first: {}",
             shrinking::shrink(first).report()
@@ -271,4 +276,15 @@ fn controller_stops_although_the_disk_of_its_last_voter_hangs() {
 #[test]
 fn a_delayed_response_does_not_hide_missed_tombstones_from_a_mirror() {
     assert_all_pass(&known::delayed_fetches());
+}
+
+#[test]
+fn nodes_blame_the_network_for_lost_packets_but_not_for_a_hanging_disk() {
+    let blames_network = |failure| {
+        let trial = Trial::run_with(known::compaction_during(failure), None, "warn");
+        assert_eq!(trial.violations, [""; 0]);
+        trial.log.contains("does not answer large messages")
+    };
+    assert!(blames_network(Step::LoseLargePackets(0)));
+    assert!(!blames_network(Step::Hang(0, Hang::Changes)));
 }

@@ -11,15 +11,35 @@ use super::history::CountedTime;
 
 /// Several timeouts of 30 s may follow each other.
 const LIMIT: Duration = Duration::from_secs(100);
+/// A node that has handed its partitions over three times declines them for 240 s.
+const LIMIT_FOR_LEADS: Duration = Duration::from_secs(300);
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Patience {
+    limit: Duration,
     skipped: Rc<Cell<Duration>>,
 }
 
+impl Default for Patience {
+    fn default() -> Self {
+        Self {
+            limit: LIMIT,
+            skipped: Rc::default(),
+        }
+    }
+}
+
 impl Patience {
+    /// For an expectation in which a chosen node must lead.
+    pub fn for_leads(&self) -> Self {
+        Self {
+            limit: LIMIT_FOR_LEADS,
+            ..self.clone()
+        }
+    }
+
     pub fn now(&self) -> CountedTime {
         klamm_simulator::elapsed() - self.skipped.get()
     }
@@ -36,13 +56,13 @@ impl Patience {
         expected: impl Display,
         mut attempt: impl AsyncFnMut() -> Result<T, E>,
     ) -> Result<T, String> {
-        let (deadline, mut pause) = (self.now() + LIMIT, FIRST_PAUSE);
+        let (deadline, mut pause) = (self.now() + self.limit, FIRST_PAUSE);
         loop {
             let is_last = self.now() >= deadline;
             match attempt().await {
                 Ok(result) => return Ok(result),
                 Err(error) if is_last => {
-                    return Err(format!("not within {LIMIT:?}: {expected}: {error}"));
+                    return Err(format!("not within {:?}: {expected}: {error}", self.limit));
                 }
                 Err(_) => sleep(pause).await,
             }

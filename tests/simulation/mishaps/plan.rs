@@ -318,6 +318,8 @@ pub enum Step {
     Wait(u64),
     /// The same for some seconds, in which they work slowly.
     Linger(u64),
+    /// A wait in milliseconds that grows with the [intervals of upkeep](Plan::interval).
+    AwaitUpkeep(u64),
     /// All clocks move forward at once, also the monotonic ones.
     SkipDays(u32),
     /// The records that are older than their retention must be deleted.

@@ -118,6 +118,10 @@ impl Process {
         self.terminate = None;
     }
 
+    pub fn is_stopping(&self) -> bool {
+        self.terminate.is_none()
+    }
+
     pub fn kill(self) {
         self.id.kill();
     }

@@ -1,9 +1,9 @@
 //! Makes a failing plan smaller while it keeps its violation.
 //!
-//! Invariant: a correct cluster that passes a plan also passes the smaller ones. So a step that repairs or prepares
-//! something leaves only with its whole episode.
+//! A smaller plan must not ask the impossible in the same words, such as service from a node that it never
+//! starts. So a step that repairs or prepares something leaves only with its whole episode.
 
-use super::plan::{Plan, Step};
+use super::plan::{Plan, Step, Workload};
 use super::trial::Trial;
 
 /// Every change also changes the timing, so each plan gets several seeds.
@@ -66,7 +66,11 @@ fn smaller(plan: &Plan) -> Vec<Plan> {
             add(&|plan| drop(plan.steps.drain(episode[0]..episode[1])));
         }
     }
-    for workload in &plan.workloads {
+    for workload in plan
+        .workloads
+        .iter()
+        .filter(|it| !matches!(it, Workload::Backup | Workload::Tiering))
+    {
         add(&|plan| plan.workloads.retain(|it| it != workload));
     }
     add(&|plan| plan.has_slow_links = false);
@@ -88,7 +92,7 @@ fn is_optional(step: Step) -> bool {
 mod tests {
     use super::*;
     use crate::mishaps::known::plan;
-    use crate::mishaps::plan::{Flush, Target, Workload};
+    use crate::mishaps::plan::{Flush, Target};
     use klamm_base::deliberate_bug::Bug;
 
     #[test]

@@ -127,11 +127,11 @@ impl Site {
                 info!("0 is node {}", self.first + 1);
             }
             Step::Wait(ms) => sleep(Duration::from_millis(ms)).await,
-            Step::Linger(seconds) => {
-                let view = &self.cluster.operator.wire.view;
-                view.is_calm.set(true);
-                sleep(Duration::from_secs(seconds)).await;
-                view.is_calm.set(false);
+            Step::Linger(seconds) => self.linger(Duration::from_secs(seconds)).await,
+            Step::AwaitUpkeep(ms) => {
+                sleep(Duration::from_millis(ms)).await;
+                self.linger(Duration::from_millis(self.cluster.plan.interval(ms) - ms))
+                    .await;
             }
             Step::SkipDays(days) => {
                 self.cluster.patience.skip(DAY * days);
@@ -146,13 +146,7 @@ impl Site {
                 self.cluster.machines.iter().for_each(Machine::write_back);
             }
             Step::Start(n) if self.machine(n).is_lost => {}
-            Step::Start(n) => {
-                // A recovery ends at the lost bytes, so the unflushed records behind them are lost now.
-                if std::mem::take(&mut self.machine(n).has_lost_writes) {
-                    self.harm(n, Loss::Unflushed);
-                }
-                self.cluster.start(self.index(n));
-            }
+            Step::Start(n) => self.cluster.start(self.index(n)),
             Step::Stop(n) => self.cluster.stop(self.index(n)).await?,
             Step::Terminate(n) => _ = self.machine(n).terminate(),
             Step::Kill(n) => self.machine(n).kill(),
@@ -283,7 +277,7 @@ impl Site {
                     operator, patience, ..
                 } = &mut self.cluster;
                 let lead = async || admin::lead(operator, id, address).await;
-                patience.until("the node leads", lead).await?;
+                patience.for_leads().until("the node leads", lead).await?;
             }
             Step::Reassign => {
                 let ids: Vec<BrokerId> = self.cluster.machines.iter().map(Machine::id).collect();
@@ -404,6 +398,13 @@ impl Site {
         self.assignment = admin::assignment(&metadata);
         operator.wire.view.metadata.replace(metadata);
         Ok(())
+    }
+
+    async fn linger(&self, time: Duration) {
+        let view = &self.cluster.operator.wire.view;
+        view.is_calm.set(!time.is_zero());
+        sleep(time).await;
+        view.is_calm.set(false);
     }
 
     async fn await_expiry(&mut self) -> Result<(), String> {

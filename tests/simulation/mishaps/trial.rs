@@ -67,7 +67,7 @@ impl Trial {
         Self::run_with(self.plan.clone(), self.bug, &levels)
     }
 
-    fn run_with(plan: Plan, bug: Option<Bug>, levels: &str) -> Self {
+    pub fn run_with(plan: Plan, bug: Option<Bug>, levels: &str) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut child = child::command("mishaps::trial::child_runs_a_plan", LANE.get());
         child.current_dir(&dir).env("HOME", dir.path());
@@ -103,7 +103,10 @@ impl Trial {
             "seed {}, trace {:x}:",
             self.plan.seed, self.summary.trace
         )];
-        lines.push(format!("  MISHAPS_PLAN='{}'", json(&self.plan)));
+        let bug = self
+            .bug
+            .map_or(String::new(), |bug| format!("MISHAPS_BUG={bug:?} "));
+        lines.push(format!("  {bug}MISHAPS_PLAN='{}'", json(&self.plan)));
         let shown = self.violations.iter().take(VIOLATIONS_SHOWN);
         lines.extend(shown.map(|violation| format!("  {violation}")));
         if self.violations.len() > VIOLATIONS_SHOWN {
@@ -195,6 +198,7 @@ fn child_runs_a_plan() {
     let settings = settings.split_whitespace().map(str::to_owned).collect();
     machine::keep_secret().unwrap();
     klamm_simulator::run(plan.seed, || {
+        machine::limit_memory().unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();

@@ -40,6 +40,7 @@ macro_rules! replace {
 }
 
 mod descriptors;
+mod files;
 mod sockets;
 mod threads;
 

@@ -4,6 +4,8 @@ pub(crate) mod descriptors;
 pub(crate) mod tcp;
 pub(crate) mod threads;
 
+use std::collections::BTreeMap;
+use std::ffi::CString;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::fd::RawFd;
 
@@ -17,6 +19,8 @@ pub(crate) struct Kernel {
     pub threads: Threads,
     pub tcp: Tcp,
     pub descriptors: Descriptors,
+    /// Paths of real files, and those that are opened instead.
+    pub substitutes: BTreeMap<CString, CString>,
     trace: DefaultHasher,
 }
 
@@ -26,6 +30,7 @@ impl Kernel {
             threads: Threads::new(seed),
             tcp: Tcp::default(),
             descriptors: Descriptors::default(),
+            substitutes: BTreeMap::new(),
             trace: DefaultHasher::new(),
         }
     }

@@ -10,7 +10,6 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 
 use crate::Broker;
-use crate::replication::repair::replicas::ask;
 use klamm_base::ids::BrokerId;
 use klamm_protocol::repair::ReadReplicaRequest;
 
@@ -18,6 +17,7 @@ use klamm_protocol::repair::ReadReplicaRequest;
 const PADDING: usize = 64 << 10;
 /// A broker is unreached after this many rounds without an answer.
 const ROUNDS: u32 = 2;
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Paths<'a> {
     broker: &'a Broker,
@@ -82,5 +82,13 @@ async fn test(broker: &Broker, id: BrokerId) -> (BrokerId, bool) {
         padding: Bytes::from(vec![0; PADDING]),
         ..ReadReplicaRequest::default()
     };
-    (id, ask(broker, id, &request).await.is_some())
+    let exchange = async {
+        // On a shared connection, it could wait behind a request that waits for a disk.
+        let connection = broker.peers.own_connection(id).await?;
+        connection.send_within(&request, 0, TIMEOUT).await
+    };
+    (
+        id,
+        matches!(tokio::time::timeout(TIMEOUT, exchange).await, Ok(Ok(_))),
+    )
 }

@@ -16,7 +16,7 @@ mod bucket;
 mod followers;
 mod mending;
 mod rebuilding;
-pub(super) mod replicas;
+mod replicas;
 mod scrubbing;
 mod tombstones;
 

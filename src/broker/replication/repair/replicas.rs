@@ -14,7 +14,7 @@ use klamm_replica::partition::Partition;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The response of another node; `None` if there is none. Nodes of older releases are not asked.
-pub(crate) async fn ask(
+pub(super) async fn ask(
     broker: &Broker,
     node: BrokerId,
     request: &ReadReplicaRequest,

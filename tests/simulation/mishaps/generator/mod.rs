@@ -118,7 +118,8 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
             .filter(|it| it.matters_for_uploads());
         possible.extend(favoured.collect::<Vec<_>>().repeat(3));
         // Until the first records have left the disks.
-        generator.wait(500, 1500);
+        let ms = 500 + generator.random.below(1000);
+        generator.add([Step::AwaitUpkeep(ms)]);
     }
     // With few kinds, a mishap often meets what the same one has left behind.
     let kinds = generator.random.pick(&[2, 3, 5, 20]).min(possible.len());
@@ -178,7 +179,7 @@ impl Generator {
         self.leading.push(mishaps[0]);
         if mishaps.contains(&ZeroedSector) {
             // Nodes store their recovery points once a second.
-            self.add([Step::Lengthen(self.long_topic()), Step::Wait(1200)]);
+            self.add([Step::Lengthen(self.long_topic()), Step::AwaitUpkeep(1200)]);
         }
         self.add([Step::Aim(target)]);
         let other = self.random.below(nodes as u64) as Nth;
@@ -269,7 +270,7 @@ impl Generator {
                 self.wait(200, 1000);
                 self.add([Step::PowerOff(victim)]);
             }
-            Away => self.add([end, Step::Wait(2500)]),
+            Away => self.add([end, Step::AwaitUpkeep(2500)]),
             Lost => self.add([Step::Lose(victim)]),
             MajorityLost => self.add(all.take(2).map(Step::Lose)),
             Wipe => self.add([end, Step::Wipe(victim)]),
@@ -321,8 +322,11 @@ impl Generator {
                 self.lead_for_a_while(victim, is_alone);
             }
             Days => {
-                // No sum of three is so close to a week that the rest of a run would matter.
-                let days = self.random.pick(&[2, 6, 8, 30]);
+                // Expiry would hide the losses of earlier episodes.
+                let is_first = self.leading.len() == 1;
+                let days = self
+                    .random
+                    .pick(if is_first { &[2, 6, 8, 30] } else { &[2] });
                 let is_away = nodes > 1 && self.random.chance(2);
                 self.add(is_away.then_some(end));
                 self.add([Step::SkipDays(days)]);
@@ -462,7 +466,7 @@ impl Generator {
     /// Long enough for a check of the retention. Another mishap could prevent the election.
     fn lead_for_a_while(&mut self, node: Nth, is_alone: bool) {
         self.add(is_alone.then_some(Step::Lead(node)));
-        self.add([Step::Wait(1500)]);
+        self.add([Step::AwaitUpkeep(1500)]);
     }
 
     fn start_one_by_one(&mut self) {
