@@ -43,13 +43,6 @@ pub(crate) fn audit(
                 return Ok(Mapped::Partly);
             }
             let bad = |reason: BadBatchReason| Stop::Bad(reason.into());
-            if base_offset < next {
-                let next_offset = next;
-                return Err(bad(BadBatchReason::OffsetsGoBack {
-                    base_offset,
-                    next_offset,
-                }));
-            }
             if batch.header.last_offset() >= end {
                 let next_offset = next;
                 return Err(bad(BadBatchReason::OffsetsJump {

@@ -15,6 +15,7 @@ use super::rewrite::{Output, prepare, rewrite};
 use super::stats::CleanerStats;
 use super::transactions::CleanedTransactions;
 use super::{LogOwner, with_log};
+use crate::cursor::is_within;
 use crate::file_error::FileError;
 use crate::log::{CleanerView, Log};
 use crate::producer_state::last_record::LastRecords;
@@ -318,6 +319,13 @@ pub(super) fn each_batch(
     };
     let read = |error: FileError| judged(CleanError::of_read(error, view.shared.directory()));
     let file = segment.log_file().map_err(read)?;
+    let next_segment = view
+        .segments
+        .partition_point(|it| it.base_offset() <= segment.base_offset());
+    let end = view
+        .segments
+        .get(next_segment)
+        .map_or(Offset::MAX, |it| it.base_offset());
     let mut scan = LogScan::new(&*file, position, segment.size());
     while let Some(found) = scan
         .next_batch()
@@ -326,6 +334,11 @@ pub(super) fn each_batch(
     {
         let (batch, at) =
             found.map_err(|bad| judged(Stop::Bad(bad.reason.into()).at(segment, bad.position)))?;
+        // The checksum does not cover the base offset.
+        if !is_within(&batch.header, next_offset.get(), end) {
+            let reason = BadReason::OutOfOrder(batch.header.base_offset);
+            return Err(judged(Stop::Bad(reason).at(segment, at)));
+        }
         match visit(&batch).map_err(|stop| judged(stop.at(segment, at)))? {
             Mapped::Wholly => next_offset.set(batch.header.next_offset()),
             Mapped::Partly => return Ok(Mapped::Partly),

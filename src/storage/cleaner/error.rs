@@ -51,6 +51,8 @@ pub enum BadReason {
     Scan(#[from] scan::BadBatchReason),
     #[error("offset {0} is too far above the segment's base offset")]
     OffsetOverflow(Offset),
+    #[error("offset {0} is out of order")]
+    OutOfOrder(Offset),
     #[error("the segment would exceed 2 GiB")]
     TooLarge,
 }

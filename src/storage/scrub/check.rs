@@ -73,7 +73,7 @@ pub struct Damage {
     pub path: PathBuf,
     pub segment: Offset,
     pub reason: String,
-    /// False if only another replica can tell: offsets are missing, or a leader epoch is unexpected.
+    /// False if only another replica can tell: offsets are missing, or a leader epoch is unexpected but possible.
     pub is_certain: bool,
     /// The batches are intact, but some are missing.
     pub is_gap: bool,
@@ -219,7 +219,9 @@ fn check_segment(
         }
         let epoch = view.epoch_of(header.base_offset);
         if checked.damage.is_none() && epoch.is_some_and(|epoch| epoch != header.leader_epoch) {
-            checked.damage = Some(damage(&place, "a leader epoch is wrong", false));
+            // Followers refuse an epoch that has not begun, so such a batch must not stay.
+            let is_certain = Some(header.leader_epoch) > view.epoch_of(Offset::MAX);
+            checked.damage = Some(damage(&place, "a leader epoch is wrong", is_certain));
         }
         let is_gap = header.base_offset > place.next.max(view.log.log_start);
         if is_gap && checked.damage.is_none() {

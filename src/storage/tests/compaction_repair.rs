@@ -426,3 +426,41 @@ fn gaps_that_a_follower_has_copied_from_a_compacted_log_are_no_damage() {
     assert!(scrub(&follower).is_empty());
     assert_eq!(follower.left(), leader.left());
 }
+
+/// Its second segment has three batches of the same length, which are not compacted yet.
+fn compacted_once() -> Compacted {
+    let mut log = Compacted::new(compacted_config());
+    log.put(&[("first", Some("0"))]);
+    log.roll_and_clean();
+    for value in ["1", "2", "3"] {
+        log.put(&[("key", Some(value))]);
+    }
+    log.roll();
+    log
+}
+
+#[test]
+fn damaged_offset_stops_the_compaction_until_its_repair() {
+    for batch in 0..3 {
+        let mut log = compacted_once();
+        damage(&log, 1, |bytes| {
+            let start = bytes.len() / 3 * batch;
+            bytes[start + 5] ^= 0x55;
+        });
+        assert!(!log.clean(), "batch {batch}");
+        repair(&log, &[&compacted_once()]).unwrap();
+        assert!(log.clean());
+        assert_eq!(log.left(), [(0, "first=0".into()), (3, "key=3".into())]);
+    }
+}
+
+#[test]
+fn epoch_that_has_not_begun_is_repaired_from_a_replica_that_is_compacted_further() {
+    let log = compacted_once();
+    let mut good = compacted_once();
+    assert!(good.clean());
+    damage(&log, 1, |bytes| bytes[13] ^= 0x55);
+    repair(&log, &[&good]).unwrap();
+    assert!(scrub(&log).is_empty());
+    assert_eq!(log.left(), good.left());
+}
