@@ -31,6 +31,8 @@ use klamm_storage::Log;
 
 /// Shortest pause between two searches of all partitions.
 const INTERVAL_MIN: Duration = Duration::from_millis(250);
+/// A transaction without a record for this long may hang.
+const QUIET: Duration = Duration::from_secs(1);
 /// Transactions in one question.
 const AT_ONCE: usize = 1000;
 /// Longest wait for the commit of an abort marker. The next search repeats a lost one.
@@ -62,14 +64,39 @@ impl Open {
     }
 }
 
-/// Never returns. Asks only about transactions that had no record for a whole interval, or about all
-/// after a promotion.
+/// Finds quiet transactions by comparing each search with the previous one.
+#[derive(Default)]
+struct Searches {
+    before: HashSet<Open>,
+    /// A search that finds new transactions is repeated once, so that none hangs for two intervals.
+    repeats_soon: bool,
+}
+
+impl Searches {
+    fn pause(&self, interval: Duration) -> Duration {
+        let longest = if self.repeats_soon { QUIET } else { interval };
+        interval.min(longest).max(INTERVAL_MIN)
+    }
+
+    /// Takes the result of a search, and returns the transactions to ask about.
+    fn choose(&mut self, open: HashSet<Open>, is_urgent: bool) -> Vec<Open> {
+        let chosen = open
+            .iter()
+            .filter(|it| is_urgent || self.before.contains(*it));
+        let chosen: Vec<Open> = chosen.cloned().collect();
+        self.repeats_soon = !self.repeats_soon && chosen.len() < open.len();
+        self.before = open;
+        chosen
+    }
+}
+
+/// Never returns. Asks only about quiet transactions, or about all after a promotion.
 pub async fn abort_regularly(broker: &Arc<Broker>) {
-    let mut before = HashSet::new();
+    let mut searches = Searches::default();
     loop {
         let interval = millis(broker.config().transaction.abort_timed_out_interval_ms);
         let promoted = broker.transactions.promoted.notified();
-        let is_urgent = timeout(interval.max(INTERVAL_MIN), promoted).await.is_ok();
+        let is_urgent = timeout(searches.pause(interval), promoted).await.is_ok();
         let image = broker.metadata.image().clone();
         if image.topic(TRANSACTION_STATE).is_none() && image.links().mirrors().next().is_none() {
             continue;
@@ -77,13 +104,7 @@ pub async fn abort_regularly(broker: &Arc<Broker>) {
         drop(image);
         let searcher = broker.clone();
         let open = blocking(move || searcher.open_transactions()).await;
-        let quiet: Vec<Open> = open
-            .iter()
-            .filter(|it| is_urgent || before.contains(*it))
-            .cloned()
-            .collect();
-        before = open;
-        for some in quiet.chunks(AT_ONCE) {
+        for some in searches.choose(open, is_urgent).chunks(AT_ONCE) {
             let hanging = broker.find_hanging(some).await.unwrap_or_default();
             join_all(hanging.into_iter().map(|open| broker.abort_hanging(open))).await;
         }
@@ -204,5 +225,53 @@ impl Broker {
                 "aborted a transaction that no coordinator knows; the partition or the coordinator has lost records, or a link was promoted by force"
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTERVAL: Duration = Duration::from_secs(10);
+
+    /// The seconds of the searches, up to the first question about a transaction with records in these seconds.
+    fn searches_until_asked(first: u64, last: u64) -> Vec<u64> {
+        let (mut searches, mut now, mut times) = (Searches::default(), 0, Vec::new());
+        loop {
+            now += searches.pause(INTERVAL).as_secs();
+            times.push(now);
+            let open = (now >= first).then(|| Open {
+                partition: TopicPartition::new("t", 0),
+                producer: Producer { id: 1, epoch: 0 },
+                coordinator_epoch: 0,
+                first_offset: 0,
+                last_offset: now.min(last) as Offset,
+                last_timestamp: 0,
+            });
+            if !searches
+                .choose(open.into_iter().collect(), false)
+                .is_empty()
+            {
+                return times;
+            }
+        }
+    }
+
+    #[test]
+    fn transaction_hangs_for_at_most_an_interval_and_a_second() {
+        for last in 0..40 {
+            for first in 0..=last {
+                let asked = searches_until_asked(first, last).pop().unwrap();
+                assert!(
+                    (last + 1..=last + 11).contains(&asked),
+                    "{first} {last}: {asked}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn busy_transaction_causes_two_searches_in_each_interval() {
+        assert_eq!(searches_until_asked(15, 35), [10, 20, 21, 31, 32, 42, 43]);
     }
 }
