@@ -230,7 +230,8 @@ impl Cluster {
         self.network.mend();
         self.bucket.mend();
         self.operations.interrupt();
-        for mut copy in std::mem::take(&mut self.copies) {
+        let mut copies = std::mem::take(&mut self.copies);
+        for copy in &mut copies {
             copy.kill();
             // The original node lacks the data that the copy received instead.
             self.record(Event::Harm(copy.id(), Loss::Anything));
@@ -259,9 +260,9 @@ impl Cluster {
         let patience = self.patience.clone();
         let mut ask_at = patience.now() + SELF_HEALING;
         let heal = async || {
-            let result = self.check_whole().await;
+            let result = self.check_whole(&copies).await;
             if result.is_err() && patience.now() >= ask_at {
-                self.follow_advice(&mut survivor).await?;
+                self.follow_advice(&mut survivor, &copies).await?;
                 ask_at = patience.now() + SELF_HEALING;
             }
             result
@@ -271,14 +272,20 @@ impl Cluster {
         Ok(())
     }
 
-    async fn check_whole(&mut self) -> Result<(), String> {
+    async fn check_whole(&mut self, copies: &[Machine]) -> Result<(), String> {
         if let Some(id) = self.operations.leaving {
             self.complete_removal(id).await?;
         }
         self.try_to_start_all()?;
         for machine in &self.machines {
             let whole = admin::check_whole(&mut self.operator, &self.plan, machine.address);
-            whole.await.map_err(|failure| failure.to_string())?;
+            let ports = whole.await.map_err(|failure| failure.to_string())?;
+            if copies
+                .iter()
+                .any(|copy| ports.contains(&copy.address.port().into()))
+            {
+                return Err("a copy is registered instead of its original".into());
+            }
         }
         if !self.operations.are_complete() {
             let options = self.options();
@@ -325,7 +332,11 @@ impl Cluster {
 
     /// Runs the commands that the status names. They excuse no loss, except on a disk that was set back:
     /// the table counts that one as lost anyway.
-    async fn follow_advice(&mut self, survivor: &mut Option<usize>) -> Result<(), String> {
+    async fn follow_advice(
+        &mut self,
+        survivor: &mut Option<usize>,
+        copies: &[Machine],
+    ) -> Result<(), String> {
         let status = self.status().await;
         info!("klamm cluster status:\n{status}");
         if let Some(n) = survivor.take_if(|_| status.contains(RECOVER)) {
@@ -338,7 +349,15 @@ impl Cluster {
         }
         for n in 0..self.machines.len() {
             let id = self.machines[n].id();
-            if status.contains(&format!("wipe node {id}")) {
+            // A copy may take the place of a node that does not answer. The original's data is then refused.
+            let is_listed = |copy: &Machine| {
+                let row = [id.to_string(), copy.address.to_string()];
+                status
+                    .lines()
+                    .any(|line| line.split_whitespace().take(2).eq(&row))
+            };
+            let is_replaced = copies.iter().any(is_listed);
+            if is_replaced || status.contains(&format!("wipe node {id}")) {
                 info!("wiping node {id}");
                 if self.machines[n].was_set_back {
                     self.record(Event::Harm(id, Loss::Anything));

@@ -68,6 +68,16 @@ impl History {
         time + limit <= self.skipped_to
     }
 
+    /// Whether retention may delete the record at any moment.
+    pub fn has_expired(&self, id: RecordId) -> bool {
+        let write = &self.writes[id];
+        write.partition.0 != Topic::Compacted && self.is_older(write.span.from, WEEK)
+    }
+
+    pub fn awaits_delivery(&self, id: RecordId) -> bool {
+        !self.delivered.contains(&id) && !self.has_expired(id)
+    }
+
     pub fn events_before(&self, end: Time) -> &[(Time, Event)] {
         &self.events[..self.events.partition_point(|(time, _)| *time < end)]
     }

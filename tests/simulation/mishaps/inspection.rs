@@ -89,7 +89,7 @@ async fn drain(
         let queues = history.readings.iter();
         let queues = queues.filter(|reading| reading.partition.0 == Topic::Queue);
         let mut records = queues.flat_map(|reading| &reading.committed);
-        match records.find(|(_, id)| !history.delivered.contains(id)) {
+        match records.find(|(_, id)| history.awaits_delivery(*id)) {
             Some((offset, _)) => Err(Failure::Other(format!("not the one at {offset}"))),
             None => Ok(()),
         }

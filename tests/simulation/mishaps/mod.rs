@@ -44,7 +44,6 @@ mod site;
 mod trial;
 mod wire;
 
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -56,8 +55,8 @@ use self::trial::{Trial, in_parallel, variants};
 use klamm_base::deliberate_bug::Bug;
 use klamm_simulator::child::seeds_in;
 
-/// One seed of each kind: plain, with a bucket, about the network, and with a link.
-const DEFAULT_SEEDS: Range<u64> = 0..4;
+/// A short seed of each kind: plain, with a bucket, about the network, and with a link.
+const DEFAULT_SEEDS: [u64; 4] = [4, 1, 58, 23];
 /// Any change of the code changes the timing of a seed. If it no longer shows its bug, this many follow it.
 const SPARE_SEEDS: u64 = 60;
 
@@ -71,7 +70,7 @@ fn seeds() {
         .ok()
         .map(|json| serde_json::from_str(&json).expect("MISHAPS_PLAN is a plan"));
     let own = written.as_ref().map(|plan| plan.seed..plan.seed + 1);
-    let seeds = seeds_in("MISHAPS").or(own).unwrap_or(DEFAULT_SEEDS);
+    let range = seeds_in("MISHAPS").or(own);
     let allowed = variants("MISHAPS_ONLY").unwrap_or(Mishap::ALL.to_vec());
     let bug = variants("MISHAPS_BUG").map(|bugs| bugs[0]);
     let only_links = is_set("MISHAPS_LINKS");
@@ -81,7 +80,10 @@ fn seeds() {
             && (!only_buckets || generator::has_bucket(*seed))
     };
     assert_plans_pass(bug, |n| {
-        let seed = seeds.clone().filter(is_wanted).nth(n)?;
+        let seed = match range.clone() {
+            Some(range) => range.filter(is_wanted).nth(n)?,
+            None => DEFAULT_SEEDS.into_iter().filter(is_wanted).nth(n)?,
+        };
         Some(match written.clone() {
             Some(plan) => Plan { seed, ..plan },
             None => generator::plan(seed, &allowed),

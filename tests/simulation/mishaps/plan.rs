@@ -47,11 +47,20 @@ impl Plan {
     /// An interval of upkeep in milliseconds, such as that of uploads. A long run has longer ones, because it
     /// would otherwise have thousands of files.
     pub fn interval(&self, shortest_ms: u64) -> u64 {
+        shortest_ms * (1 + self.lingering_seconds() / 15).min(12)
+    }
+
+    /// Whether a run takes little processor time.
+    pub fn is_cheap(&self) -> bool {
+        self.nodes <= 3 && self.lingering_seconds() == 0
+    }
+
+    fn lingering_seconds(&self) -> u64 {
         let seconds = self.steps.iter().map(|step| match step {
             Step::Linger(seconds) => *seconds,
             _ => 0,
         });
-        shortest_ms * (1 + seconds.sum::<u64>() / 15).min(12)
+        seconds.sum()
     }
 
     pub fn min_in_sync(&self) -> usize {

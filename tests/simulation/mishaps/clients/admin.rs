@@ -369,7 +369,8 @@ pub async fn controller(client: &mut Client, plan: &Plan) -> Attempt<BrokerId> {
 }
 
 /// Succeeds if a node reports that all nodes run, and that all replicas are in sync.
-pub async fn check_whole(client: &mut Client, plan: &Plan, node: SocketAddr) -> Attempt<()> {
+/// Returns the ports of the brokers.
+pub async fn check_whole(client: &mut Client, plan: &Plan, node: SocketAddr) -> Attempt<Vec<i32>> {
     let metadata = client.wire.metadata(node).await?;
     let fail = |what: String| Err(Failure::Other(format!("{node} reports {what}")));
     if metadata.brokers.len() != plan.nodes {
@@ -388,7 +389,7 @@ pub async fn check_whole(client: &mut Client, plan: &Plan, node: SocketAddr) -> 
             }
         }
     }
-    Ok(())
+    Ok(metadata.brokers.iter().map(|it| it.port).collect())
 }
 
 /// Succeeds if no planned move is left, and no node is leaving. A new node must not inherit that state

@@ -40,7 +40,8 @@ pub fn covering_seeds() -> Vec<u64> {
         let with_next = candidates
             .iter()
             .filter(|(_, mishaps)| mishaps.contains(next));
-        let best = with_next.max_by_key(|(_, mishaps)| gain(mishaps));
+        let best = with_next
+            .max_by_key(|(seed, mishaps)| (plan(*seed, Mishap::ALL).is_cheap(), gain(mishaps)));
         let (seed, mishaps) = best.unwrap_or_else(|| panic!("no seed has the mishap {next:?}"));
         missing.retain(|mishap| !mishaps.contains(mishap));
         seeds.push(*seed);

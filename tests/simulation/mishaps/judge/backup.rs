@@ -88,7 +88,7 @@ impl Judge<'_> {
             if LASTING.contains(&write.partition.0)
                 && write.offset.is_some()
                 && is_kept
-                && !self.has_expired(id)
+                && !self.history.has_expired(id)
             {
                 transfers.entry(write.transaction).or_default().push(id);
             }
@@ -161,7 +161,9 @@ impl Judge<'_> {
         };
         for id in self.uploaded.keys().filter(|id| !in_bucket.contains(id)) {
             let partition = self.history.writes[*id].partition;
-            if !matches!(partition.0, Topic::Compacted | Topic::Trimmed) && !self.has_expired(*id) {
+            if !matches!(partition.0, Topic::Compacted | Topic::Trimmed)
+                && !self.history.has_expired(*id)
+            {
                 let what =
                     format!("{partition}: record {id} was uploaded, and has left the bucket");
                 self.violations.push(what);

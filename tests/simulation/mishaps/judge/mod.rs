@@ -104,13 +104,8 @@ impl<'a> Judge<'a> {
             until: Some(confirmed),
         };
         let may_be_lost = Row::of_records(self.plan).may_lose(span, &self.events_for(id));
-        (!may_be_lost && !self.may_be_in_deleted_topic(id) && !self.has_expired(id))
+        (!may_be_lost && !self.may_be_in_deleted_topic(id) && !self.history.has_expired(id))
             .then_some(offset)
-    }
-
-    fn has_expired(&self, id: RecordId) -> bool {
-        let write = &self.history.writes[id];
-        write.partition.0 != Topic::Compacted && self.history.is_older(write.span.from, WEEK)
     }
 
     /// Whether a retry may have come after `producer.id.expiration.ms`.
@@ -277,7 +272,7 @@ impl<'a> Judge<'a> {
             return;
         }
         for &(offset, id) in &reading.committed {
-            if !self.history.delivered.contains(&id) {
+            if self.history.awaits_delivery(id) {
                 let what = format!("the share group never got record {id} at {offset}");
                 self.report(reading, what);
             }
