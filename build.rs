@@ -1,4 +1,5 @@
-//! Names the commit that klamm is built from, and ends builds for other systems than Linux early.
+//! Names the commit that klamm is built from, links a debug build for quick starts, and ends builds
+//! for other systems than Linux early.
 
 use std::path::Path;
 use std::process::Command;
@@ -18,6 +19,12 @@ fn main() {
             "cargo::error=klamm runs on Linux only; on other systems, run it in a container or a virtual machine"
         );
         return;
+    }
+    // The tests start a debug build thousands of times, and each start would relocate half a million addresses.
+    let is_static =
+        std::env::var("CARGO_CFG_TARGET_FEATURE").is_ok_and(|it| it.contains("crt-static"));
+    if !is_static && std::env::var("PROFILE").is_ok_and(|profile| profile == "debug") {
+        println!("cargo::rustc-link-arg-bins=-no-pie");
     }
     let (commit, modified) = match archived().or_else(packaged) {
         Some(commit) => (commit, false),

@@ -6,8 +6,6 @@ use crate::support;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kafka_protocol::messages::GroupId;
@@ -25,17 +23,7 @@ use klamm_protocol::record::owned;
 use support::everyday::{text, topic_name};
 use support::node::Client;
 use support::process::Launch;
-
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Polls until `done` returns true.
-fn eventually(what: &str, mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !done() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        thread::sleep(Duration::from_millis(50));
-    }
-}
+use support::waiting::wait_until;
 
 fn keyed(codec: Codec, records: &[(String, Option<String>)]) -> Bytes {
     let mut builder = BatchBuilder::new(codec);
@@ -172,7 +160,7 @@ fn the_last_record_of_each_key_survives_compaction_and_kills_in_its_middle() {
     }
     let mut client = Client::connect(broker.address());
     let dir = broker.log_of("keyed", 0);
-    eventually("little more than the last values is left", || {
+    wait_until("little more than the last values is left", || {
         // The last segment is not compacted before another begins.
         let filling = vec![("filling".to_owned(), Some("x".repeat(300_000)))];
         let offset = client
@@ -181,7 +169,7 @@ fn the_last_record_of_each_key_survives_compaction_and_kills_in_its_middle() {
         latest.insert("filling".to_owned(), (offset, filling[0].1.clone()));
         size_of(&dir) < 3 << 20
     });
-    eventually("tombstones are gone, too", || {
+    wait_until("tombstones are gone, too", || {
         let filling = vec![("filling".to_owned(), Some("x".repeat(300_000)))];
         client
             .try_produce("keyed", 0, -1, keyed(Codec::None, &filling))
@@ -264,18 +252,19 @@ fn a_kill_at_any_rename_loses_no_key() {
         }
         set_config(&mut client, "keyed", "min.cleanable.dirty.ratio", "0.01");
         let dir = broker.log_of("keyed", 0);
-        let (mut is_clean, mut crashed) = (false, false);
-        eventually("the log is clean, or the broker is dead", || {
-            is_clean = size_of(&dir) < 2 << 20;
-            crashed = !broker.is_running();
-            is_clean || crashed
+        wait_until("the log is clean, or the broker is dead", || {
+            size_of(&dir) < 2 << 20 || !broker.is_running()
         });
-        if crashed {
-            broker.kill();
-            broker.start_again();
+        // The log is small before the last rename, so only the exit tells whether the broker has crashed.
+        if broker.is_running() {
+            broker.terminate();
         }
+        let (status, stderr) = broker.wait();
+        let crashed = status.code().is_none();
+        assert!(crashed || status.success(), "{point}: {stderr}");
+        broker.start_again();
         let mut client = Client::connect(broker.address());
-        eventually("what was interrupted is done", || size_of(&dir) < 2 << 20);
+        wait_until("what was interrupted is done", || size_of(&dir) < 2 << 20);
         let left: BTreeMap<i64, (String, Option<String>)> = read_all(&mut client, "keyed")
             .into_iter()
             .map(|(offset, key, value)| (offset, (key, value)))
@@ -325,7 +314,7 @@ fn a_topic_becomes_compacted_and_the_cleaner_is_woken_while_the_broker_runs() {
     let mut keyless = BatchBuilder::new(Codec::None);
     keyless.push_plain(1_700_000_000_000, None, Some(b"v"));
     let keyless = keyless.build();
-    eventually("records without a key are refused", || {
+    wait_until("records without a key are refused", || {
         client.try_produce("changing", 0, -1, keyless.clone()) == Err(ErrorCode::InvalidRecord)
     });
     assert!(
@@ -334,7 +323,7 @@ fn a_topic_becomes_compacted_and_the_cleaner_is_woken_while_the_broker_runs() {
     );
     set_config(&mut client, "", "log.cleaner.backoff.ms", "20");
     let dir = broker.log_of("changing", 0);
-    eventually("the cleaner has been woken", || size_of(&dir) < 2 << 20);
+    wait_until("the cleaner has been woken", || size_of(&dir) < 2 << 20);
     broker.stop();
 }
 
@@ -353,7 +342,7 @@ fn many_commits_end_below_a_bound() {
     let mut broker = Launch::with(&settings).in_memory().start();
     let mut client = Client::connect(broker.address());
     assert_eq!(client.make_topic("committed"), PARTITIONS as usize);
-    eventually("the coordinator is loaded", || {
+    wait_until("the coordinator is loaded", || {
         client.commit("g", "committed", 0).is_none()
     });
     let commit = |offset: i64| {
@@ -380,13 +369,13 @@ fn many_commits_end_below_a_bound() {
         );
     }
     let dir = broker.log_of("__consumer_offsets", 0);
-    eventually("all commits take no more than four segments", || {
+    wait_until("all commits take no more than four segments", || {
         size_of(&dir) < 4 << 20
     });
     broker.kill();
     broker.start_again();
     let mut client = Client::connect(broker.address());
-    eventually("the coordinator is loaded", || {
+    wait_until("the coordinator is loaded", || {
         client.commit("other", "committed", 0).is_none()
     });
     assert_eq!(client.committed("g", "committed"), Ok(requests));
@@ -409,7 +398,7 @@ fn a_topic_at_rest_is_compacted_within_its_longest_lag() {
         }
     }
     for (bound, _) in bounds {
-        eventually("the deleted values are gone", || {
+        wait_until("the deleted values are gone", || {
             let left = read_all(&mut client, bound);
             left.iter().all(|(_, _, value)| value.is_none())
         });

@@ -323,7 +323,7 @@ fn exported_metrics_are_the_documented_ones() {
     );
     crate::cli::terminal::Terminal::at(&node).ok(&create);
     let exported: BTreeSet<String> =
-        crate::support::share::eventually("the link and the bucket", || {
+        crate::support::waiting::eventually("the link and the bucket", || {
             let families = Scrape::of(&node).families;
             let late = [
                 "klamm_link_lag_records",

@@ -6,7 +6,7 @@ use std::os::unix::process::ExitStatusExt;
 use crate::bucket::{Directory, QUICK};
 use crate::cli::terminal::Terminal;
 use crate::support::process::Launch;
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 use crate::support::{Client, TestNode};
 
 #[test]

@@ -10,7 +10,8 @@ use crate::authorization::rights::{ALLOW, DENY, acl, create, log_in, secured};
 use crate::support::Client;
 use crate::support::everyday::{error, text, topic_name};
 use crate::support::process::BrokerProcess;
-use crate::support::share::{GROUP, REJECT, Session, configure, eventually, try_configure};
+use crate::support::share::{GROUP, REJECT, Session, configure, try_configure};
+use crate::support::waiting::eventually;
 
 const GROUP_TYPE: i8 = 32;
 const TOPIC: &str = "errors.deadletterqueue.topic.name=dlq.jobs";

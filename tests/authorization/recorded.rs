@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
@@ -15,8 +14,9 @@ use crate::authorization::row::{Row, World};
 use crate::authorization::{
     cluster_requests, data_requests, group_requests, share_requests, topic_requests,
 };
+use crate::support::Client;
 use crate::support::everyday::text;
-use crate::support::{Client, DEADLINE};
+use crate::support::waiting::eventually;
 
 const RECORDED: &str = include_str!("kafka-4.4.0.tsv");
 /// The errors for missing rights.
@@ -114,10 +114,10 @@ fn prepare(admin: &mut Client) -> World {
     for name in ["t", "named", "identified", "hidden"] {
         admin.create_topic(name, &[]);
     }
-    wait_for("an offset", || {
+    eventually("an offset", || {
         admin.commit("g", "t", 0).is_none().then_some(())
     });
-    wait_for("a transactional id", || {
+    eventually("a transactional id", || {
         let find = FindCoordinatorRequest::default()
             .with_key_type(1)
             .with_coordinator_keys(vec![text("x")]);
@@ -136,17 +136,6 @@ fn prepare(admin: &mut Client) -> World {
     World(ids.into_iter().filter_map(id).collect())
 }
 
-fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let start = Instant::now();
-    loop {
-        match condition() {
-            Some(found) => return found,
-            None if start.elapsed() > DEADLINE => panic!("timed out waiting for {what}"),
-            None => std::thread::sleep(Duration::from_millis(20)),
-        }
-    }
-}
-
 /// The answers of a broker, by stage.
 fn answers(connect: impl Fn() -> Client, stages: &[Stage<'_>]) -> BTreeMap<String, String> {
     let mut admin = connect();
@@ -157,7 +146,7 @@ fn answers(connect: impl Fn() -> Client, stages: &[Stage<'_>]) -> BTreeMap<Strin
     let count = acls.len();
     rights::create(&mut admin, acls);
     // Kafka's brokers apply ACLs some time after the response.
-    wait_for("the ACLs", || {
+    eventually("the ACLs", || {
         let response = admin.call(3, &rights::all());
         let known = response.resources.iter().map(|one| one.acls.len());
         (known.sum::<usize>() == count).then_some(())

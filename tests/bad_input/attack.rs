@@ -2,11 +2,11 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
 
 use bytes::BufMut;
 
 use crate::support::process::{BrokerProcess, Launch};
+use crate::support::waiting::wait_until;
 use crate::support::{Client, DEADLINE};
 
 /// Memory that the allocator may keep after a burst, or return late on a busy machine.
@@ -109,15 +109,6 @@ impl Victim {
         });
         assert!(self.broker.is_running());
         self.broker.stop();
-    }
-}
-
-/// Waits until the condition holds.
-pub fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + DEADLINE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not within {DEADLINE:?}: {what}");
-        std::thread::sleep(Duration::from_millis(5));
     }
 }
 

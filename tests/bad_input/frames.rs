@@ -58,7 +58,7 @@ fn incomplete_frames_release_their_memory() {
         // The same, with a reset instead of an orderly close.
         victim.attacker().send(&frame[..cut]);
     }
-    crate::bad_input::attack::wait_until("the sockets are closed", || {
+    crate::support::waiting::wait_until("the sockets are closed", || {
         victim.broker.open_descriptors() <= descriptors
     });
     victim.still_works();

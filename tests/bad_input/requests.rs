@@ -20,9 +20,10 @@ use klamm_broker::api::table;
 use klamm_protocol::ApiRequest;
 use klamm_protocol::shape::MAX_ELEMENTS;
 
-use crate::bad_input::attack::{Victim, header, wait_until};
+use crate::bad_input::attack::{Victim, header};
 use crate::protocol::support::{Random, Visit, dream, encode, versions, visit_every_request};
 use crate::support::everyday::{batch, error, fetch_request, produce_request, text, topic_name};
+use crate::support::waiting::wait_until;
 use crate::support::{Client, request_frame};
 
 /// Numbers that a decoder may take for a length or a count.

@@ -32,7 +32,7 @@ use crate::cli::terminal::Terminal;
 use crate::support::Client;
 use crate::support::everyday::{error, fetch_request, topic_name};
 use crate::support::process::{BrokerProcess, Launch};
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 use klamm_base::ErrorCode;
 use klamm_base::time::Clock;
 use klamm_protocol::record::batches::batches;

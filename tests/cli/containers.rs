@@ -7,7 +7,7 @@ use crate::cli::served::Served;
 use crate::cli::terminal::{Ran, Terminal, words};
 use crate::support::cluster::Cluster;
 use crate::support::process::{BrokerProcess, own_port};
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 
 const SET: &str = "config alter --broker 1 --add-config advertised.listeners";
 

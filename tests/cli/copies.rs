@@ -58,9 +58,12 @@ fn killed_copy_continues_without_duplicates() {
     let at = Terminal::at(&node);
     at.ok("topic create orders -p 2");
     // Some records are equal, so only their number and position show whether one was copied.
-    let input: String = (0..200_000).map(|n| format!("{}\n", n / 7)).collect();
+    let kills = klamm_base::skip::repetitions(4);
+    let input: String = (0..50_000 * kills)
+        .map(|n| format!("{}\n", n / 7))
+        .collect();
     at.ok_with(&input, "produce orders --timestamp 1700000000000");
-    for _ in 0..4 {
+    for _ in 0..kills {
         let mut copy = Command::new(env!("CARGO_BIN_EXE_klamm"))
             .args(["topic", "copy", "orders", "backup"])
             .env("KLAMM_BOOTSTRAP_SERVER", node.address().to_string())
@@ -131,7 +134,7 @@ fn copy_waits_for_records_above_the_high_watermark_and_survives_their_leader() {
         .env("KLAMM_BOOTSTRAP_SERVER", source.address().to_string())
         .spawn()
         .expect("the binary starts");
-    crate::support::share::eventually("records at a follower", || (size() > 0).then_some(()));
+    crate::support::waiting::eventually("records at a follower", || (size() > 0).then_some(()));
     killed.kill().expect("it waits for the stalled follower");
     killed.wait().expect("it ends");
     at.fails(1, &format!("{copy} --timeout 3"), &["not replicated yet"]);

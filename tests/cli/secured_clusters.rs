@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use crate::cli::served::Served;
 use crate::cli::terminal::Terminal;
 use crate::support::process::own_port;
+use crate::support::waiting::within_limit;
 
 const MORE_OPEN: &str = "more open than the other nodes";
 const AUTHORIZER: &str =
@@ -13,14 +14,13 @@ const AUTHORIZER: &str =
 
 /// Repeats a command until it has succeeded or printed `words`.
 fn wait_for(at: &Terminal, command: &str, words: Option<&str>) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let ran = at.run(command);
-        if words.map_or(ran.code == Some(0), |words| ran.stdout.contains(words)) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "klamm {command}: {ran:?}");
-    }
+    let mut last = None;
+    let passed = within_limit(|| {
+        let ran = last.insert(at.run(command));
+        let is_so = words.map_or(ran.code == Some(0), |words| ran.stdout.contains(words));
+        is_so.then_some(())
+    });
+    assert!(passed.is_some(), "klamm {command}: {last:?}");
 }
 
 /// The address and the directory of each node.

@@ -8,10 +8,12 @@ use std::time::{Duration, Instant};
 use rdkafka::ClientContext;
 use rdkafka::config::ClientConfig;
 use rdkafka::message::{DeliveryResult, Message};
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
+use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 
 use crate::support::cluster::Cluster;
+use crate::support::skip::repetitions;
 
+const RECORDS_PER_SECOND: u32 = 1000;
 /// Longest time until a record is acknowledged or has failed.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -76,21 +78,24 @@ impl Load {
         let producing = std::thread::spawn({
             let (deliveries, stop) = (deliveries.clone(), stop.clone());
             move || {
-                let producer: BaseProducer<Deliveries> = config
+                let producer: ThreadedProducer<Deliveries> = config
                     .create_with_context(deliveries)
                     .expect("the configuration is valid");
-                let mut number = 0;
+                let (mut number, bursts_per_second) = (0, repetitions(250));
                 while !stop.load(Ordering::Relaxed) {
-                    let payload = number.to_string();
-                    let record = BaseRecord::<(), str, _>::with_opaque_to(topic, Box::new(number));
-                    let partition = (number % partitions as u64) as i32;
-                    if producer
-                        .send(record.payload(&payload).partition(partition))
-                        .is_ok()
-                    {
-                        number += 1;
+                    for _ in 0..RECORDS_PER_SECOND / bursts_per_second {
+                        let payload = number.to_string();
+                        let record =
+                            BaseRecord::<(), str, _>::with_opaque_to(topic, Box::new(number));
+                        let partition = (number % partitions as u64) as i32;
+                        if producer
+                            .send(record.payload(&payload).partition(partition))
+                            .is_ok()
+                        {
+                            number += 1;
+                        }
                     }
-                    producer.poll(Duration::from_micros(500));
+                    std::thread::sleep(Duration::from_secs(1) / bursts_per_second);
                 }
                 producer
                     .flush(2 * PATIENCE)
@@ -137,7 +142,7 @@ impl Load {
                 count(),
                 self.deliveries.failures.lock().unwrap()
             );
-            std::thread::sleep(Duration::from_millis(2));
+            std::thread::sleep(Duration::from_millis(20));
         }
     }
 

@@ -157,7 +157,15 @@ fn followers_and_members_without_a_vote_snapshot_their_metadata_by_size() {
                 .with_configs(vec![config.clone()])
         });
         let request = AlterConfigsRequest::default().with_resources(resources.collect());
-        let responses = client.call(2, &request).responses;
+        // On a busy machine, a debug build needs so long for them that the controller may change.
+        let responses = cluster.wait_for("a decision", || {
+            let responses = client.call(2, &request).responses;
+            let timed_out = klamm_base::ErrorCode::RequestTimedOut.code();
+            responses
+                .iter()
+                .all(|it| it.error_code != timed_out)
+                .then_some(responses)
+        });
         assert!(
             responses.iter().all(|it| it.error_code == 0),
             "{responses:?}"

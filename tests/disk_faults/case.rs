@@ -9,7 +9,7 @@ use klamm_node::Machine;
 
 use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 
 const READ: &str = "consume orders --from-beginning -e";
 

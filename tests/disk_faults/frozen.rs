@@ -11,7 +11,7 @@ use parking_lot::RwLock;
 use crate::support::TestNode;
 use crate::support::everyday::{batch, produce_request};
 use crate::support::node::{DEADLINE, request_frame};
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 use klamm_base::disk::Disk;
 use klamm_base::disk::simulated::SimulatedDisk;
 use klamm_node::Machine;

@@ -5,7 +5,7 @@ use crate::http::client::Http;
 use crate::support::TestNode;
 use crate::support::cluster::Cluster;
 use crate::support::process::{Launch, own_port};
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 
 /// The values of a metric's series that contain `label`.
 fn values(scrapes: &str, metric: &str, label: &str) -> Vec<i64> {

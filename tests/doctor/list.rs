@@ -10,7 +10,7 @@ use crate::http::secured;
 use crate::support::TestNode;
 use crate::support::everyday::topic_name;
 use crate::support::process::Launch;
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 
 #[test]
 fn user_sees_only_what_its_rights_allow_and_no_content() {

@@ -5,6 +5,7 @@ use klamm_base::ErrorCode;
 
 use crate::every_api::configs::{BROKER, DELETE, SET, TOPIC, alter, create_topic, value};
 use crate::support::everyday::batch;
+use crate::support::waiting::wait_until;
 use crate::support::{Client, TestNode};
 
 #[test]
@@ -121,12 +122,4 @@ fn connection_limit_follows_the_configuration() {
         "ok"
     );
     wait_until("connections are taken again", is_served);
-}
-
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = std::time::Instant::now() + crate::support::DEADLINE;
-    while !is_so() {
-        assert!(std::time::Instant::now() < deadline, "{what}");
-        std::thread::yield_now();
-    }
 }

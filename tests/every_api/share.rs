@@ -15,7 +15,8 @@ use crate::support::Client;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{batch, text, topic_name};
 use crate::support::process::BrokerProcess;
-use crate::support::share::{ACCEPT, GROUP, REJECT, RELEASE, Session, create_group, eventually};
+use crate::support::share::{ACCEPT, GROUP, REJECT, RELEASE, Session, create_group};
+use crate::support::waiting::eventually;
 
 pub const DEAD_LETTERS: [&str; 3] = [
     "errors.deadletterqueue.topic.name=dlq.jobs",

@@ -13,7 +13,7 @@ use super::client::{Answer, Http};
 use super::secured::{self, allow, user};
 use crate::support::TestNode;
 use crate::support::everyday::text;
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 
 /// A call of each part.
 const CALLS: [&str; 3] = ["/subjects", "/topics", "/console/api/topics"];

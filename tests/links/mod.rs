@@ -20,7 +20,7 @@ use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
 use crate::support::everyday::{batch, error, produce_request};
 use crate::support::node::Client;
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 
 const SMALL: [&str; 6] = [
     // Batches with old and new timestamps share a segment, so that one fetch reads all.

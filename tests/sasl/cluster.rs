@@ -4,8 +4,9 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, MetadataRequest};
 
 use crate::sasl::delegation_tokens::{create, log_in};
-use crate::sasl::login::{alice, launch, wait_for};
+use crate::sasl::login::{alice, launch};
 use crate::support::everyday::{batch, topic_name};
+use crate::support::waiting::eventually;
 
 #[test]
 fn a_node_without_the_secret_learns_what_is_missing() {
@@ -22,7 +23,7 @@ fn nodes_need_no_login_and_know_the_same_users() {
         "delegation.token.secret.key=k",
     ];
     let mut nodes = launch(&settings).start_cluster(3);
-    wait_for("three nodes", || {
+    eventually("three nodes", || {
         let known = nodes.iter().map(|node| {
             let metadata = alice(node).call(9, &MetadataRequest::default());
             metadata.brokers.len()
@@ -42,7 +43,7 @@ fn nodes_need_no_login_and_know_the_same_users() {
         let at = |node| alice(node).try_produce("t", 0, -1, batch(&[b"x"])).is_ok();
         nodes.iter().position(at)
     };
-    let first = wait_for("a leader", || leader(&nodes));
+    let first = eventually("a leader", || leader(&nodes));
     let token = create(&mut alice(&nodes[(first + 1) % 3]), "bob");
     assert_eq!(token.error_code, 0);
     assert_eq!(
@@ -50,10 +51,10 @@ fn nodes_need_no_login_and_know_the_same_users() {
         "forwarded requests have a user"
     );
     for node in &nodes {
-        wait_for("the token", || (log_in(node, &token) == 0).then_some(()));
+        eventually("the token", || (log_in(node, &token) == 0).then_some(()));
     }
     nodes[0].wait_until_it_says("any one may fail");
     nodes[first].kill();
     nodes.remove(first);
-    wait_for("another leader", || leader(&nodes));
+    eventually("another leader", || leader(&nodes));
 }

@@ -10,9 +10,10 @@ use rdkafka::error::KafkaError;
 use rdkafka::message::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
-use crate::sasl::login::{launch, wait_for};
+use crate::sasl::login::launch;
 use crate::support::DEADLINE;
 use crate::support::process::BrokerProcess;
+use crate::support::waiting::eventually;
 
 const MECHANISMS: [&str; 1] = ["PLAIN"];
 
@@ -56,7 +57,7 @@ fn librdkafka_writes_and_reads_after_a_login() {
         producer.flush(DEADLINE).unwrap();
         let consumer: BaseConsumer = right.create().unwrap();
         consumer.subscribe(&[mechanism]).unwrap();
-        let read = wait_for("the record", || {
+        let read = eventually("the record", || {
             let record = consumer.poll(Duration::from_millis(100))?.ok()?;
             record.payload().map(<[u8]>::to_vec)
         });
@@ -65,7 +66,7 @@ fn librdkafka_writes_and_reads_after_a_login() {
         let wrong = config(&broker, mechanism, "wrong");
         let client: BaseConsumer<Reasons> = wrong.create_with_context(Reasons::default()).unwrap();
         client.subscribe(&[mechanism]).unwrap();
-        wait_for("the reason", || {
+        eventually("the reason", || {
             client.poll(Duration::from_millis(100));
             let reasons = client.context().0.lock().unwrap();
             reasons.contains("Authentication failed").then_some(())

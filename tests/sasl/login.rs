@@ -1,7 +1,5 @@
 //! A broker whose clients must log in, and the client's side of the mechanisms.
 
-use std::time::Duration;
-
 use kafka_protocol::messages::{
     MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
     SaslHandshakeResponse,
@@ -10,9 +8,9 @@ use klamm_base::base64;
 use klamm_base::metadata::access::ScramMechanism;
 use klamm_network::security::sasl::{hash, hmac, salt_password};
 
+use crate::support::Client;
 use crate::support::everyday::text;
 use crate::support::process::{BrokerProcess, Launch};
-use crate::support::{Client, DEADLINE};
 
 /// Switches the default listener of the test helpers to SASL.
 pub const SASL: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT";
@@ -114,16 +112,4 @@ pub fn assert_closed(client: &mut Client) {
 /// Whether the broker serves the client.
 pub fn is_served(client: &mut Client) -> bool {
     client.try_call(9, &MetadataRequest::default()).is_ok()
-}
-
-/// Waits until `condition` returns a value.
-pub fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let begin = std::time::Instant::now();
-    loop {
-        if let Some(found) = condition() {
-            return found;
-        }
-        assert!(begin.elapsed() < DEADLINE, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }

@@ -202,7 +202,7 @@ fn tokens_are_checked_with_keys_from_a_server() {
     let refused = log_in(&broker, &second.token(json!({})));
     assert_eq!(refused, Err(REJECTED.into()), "an unknown key");
     *document.lock().unwrap() = second.keys();
-    crate::sasl::login::wait_for("the new key", || {
+    crate::support::waiting::eventually("the new key", || {
         log_in(&broker, &second.token(json!({}))).ok()
     });
     assert!(

@@ -7,7 +7,7 @@ use crate::sasl::login::{
     assert_closed, assert_refused, handshake, is_served, launch, plain, send,
 };
 use crate::support::Client;
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 
 const USERS: &str = r#"sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_bob="x";"#;
 

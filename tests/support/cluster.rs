@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
@@ -26,11 +25,7 @@ use super::Client;
 use super::everyday::{error, text, topic_name};
 use super::process::network::Host;
 use super::process::{BrokerProcess, Launch};
-
-/// Limit for any change of the cluster, on a machine that runs other tests at the same time.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Pause between two looks at a condition.
-const PAUSE: Duration = Duration::from_millis(10);
+use super::waiting::{LIMIT, within_limit};
 
 pub struct Cluster {
     pub nodes: Vec<BrokerProcess>,
@@ -91,19 +86,13 @@ impl Cluster {
     }
 
     /// Waits until `condition` returns a value.
-    pub fn wait_for<T>(&self, what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            if let Some(found) = condition() {
-                return found;
-            }
-            assert!(
-                Instant::now() < deadline,
-                "timed out after {PATIENCE:?}: {what}\n{:#?}",
+    pub fn wait_for<T>(&self, what: &str, condition: impl FnMut() -> Option<T>) -> T {
+        within_limit(condition).unwrap_or_else(|| {
+            panic!(
+                "timed out after {LIMIT:?}: {what}\n{:#?}",
                 self.metadata(None)
-            );
-            std::thread::sleep(PAUSE);
-        }
+            )
+        })
     }
 
     /// Waits until every node knows all others, and the metadata quorum has its voters.

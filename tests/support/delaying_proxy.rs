@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use super::process::BrokerProcess;
-use super::share::eventually;
+use super::waiting::eventually;
 
 /// When the request of a killed run reaches the broker.
 #[derive(Clone, Copy, Debug, PartialEq)]

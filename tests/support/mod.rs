@@ -10,6 +10,7 @@ pub mod panics;
 pub mod process;
 pub mod share;
 pub mod signals;
+pub mod waiting;
 
 pub use klamm_base::skip;
 pub use node::*;

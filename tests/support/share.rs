@@ -1,7 +1,6 @@
 //! A share consumer of one topic, whose requests a test sends one at a time. The librdkafka of these tests has none.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -19,8 +18,9 @@ use klamm_protocol::share::{
 };
 use uuid::Uuid;
 
+use super::waiting::eventually;
+use crate::support::Client;
 use crate::support::everyday::{error, text, topic_name};
-use crate::support::{Client, DEADLINE};
 
 pub const GROUP: &str = "workers";
 pub const ACCEPT: i8 = 1;
@@ -83,17 +83,6 @@ pub fn create_group(address: SocketAddr, topic: &str, settings: &[&str]) {
         )
         .ok()
     });
-}
-
-pub fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        if let Some(found) = condition() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "still waiting for {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }
 
 fn result(code: i16) -> Result<(), ErrorCode> {

@@ -177,7 +177,10 @@ fn nodes_start_work_only_through_base_tasks() {
     ];
     let mut found = Vec::new();
     for (path, text) in sources() {
-        if !path.contains("/tests") && !exempt.iter().any(|it| path.starts_with(it)) {
+        if banned.iter().any(|it| text.contains(it))
+            && !path.contains("/tests")
+            && !exempt.iter().any(|it| path.starts_with(it))
+        {
             let names = identifiers(&text);
             found.extend(
                 banned

@@ -428,6 +428,8 @@ fn check_replay(world: &World) {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(klamm_base::skip::repetitions(256)))]
+
     #[test]
     fn invariants_hold_after_random_requests(steps in proptest::collection::vec(any_step(), 1..60)) {
         let mut world = World::new(&[1, 2, 3]);

@@ -218,9 +218,10 @@ fn crash_at_any_change_keeps_every_key() {
     };
     assert!(changes > 40, "{changes}");
     let whole = filled().left();
+    let seeds = u64::from(klamm_base::skip::repetitions(4));
     let renames = Arc::new(Mutex::new(0));
     for stop_after in 0..=changes {
-        let powers = (0..4).map(|seed| {
+        let powers = (0..seeds).map(|seed| {
             (
                 Crash::Power {
                     seed: seed * 7919 + stop_after,
@@ -291,7 +292,7 @@ fn crash_at_any_change_keeps_every_key() {
             );
         }
     }
-    assert!(*renames.lock() > 100);
+    assert!(*renames.lock() > 20 * (1 + seeds as usize));
 }
 
 /// The file names of the first compaction may not be durable when the second one starts.
@@ -318,7 +319,7 @@ fn crash_during_a_second_compaction_loses_no_record() {
     };
     let whole = filled().left();
     for stop_after in 0..=changes.min(30) {
-        for seed in 0..12 {
+        for seed in 0..u64::from(klamm_base::skip::repetitions(12)) {
             let mut log = filled();
             log.bench.disk.stop_after(stop_after);
             log.clean();

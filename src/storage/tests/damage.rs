@@ -465,7 +465,9 @@ fn unsynced_index_of_a_segment_sealed_at_the_recovery_point_is_rebuilt() {
         assert_eq!(found.map(|found| found.offset), Some(900), "{when}");
     };
     let mut sealed = 0;
-    for (seed, stop) in (0..120).flat_map(|seed| [(seed, LastStop::Lost), (seed, LastStop::Killed)])
+    let seeds = u64::from(klamm_base::skip::repetitions(120));
+    for (seed, stop) in
+        (0..seeds).flat_map(|seed| [(seed, LastStop::Lost), (seed, LastStop::Killed)])
     {
         let mut bench = Bench::new(TopicConfig {
             index_interval_bytes: 1,
@@ -508,7 +510,7 @@ fn unsynced_index_of_a_segment_sealed_at_the_recovery_point_is_rebuilt() {
             &format!("{seed} {stop:?}, after a second power failure"),
         );
     }
-    assert!(sealed > 150, "{sealed}");
+    assert!(sealed > seeds * 5 / 4, "{sealed}");
 }
 
 #[test]

@@ -354,9 +354,9 @@ fn full_truncation_survives_a_power_failure_at_any_point() {
             log.truncate_fully_and_start_at(start, NOW).unwrap();
             bench.disk.changes() - before
         };
-        for (stop_after, seed) in
-            (0..=changes).flat_map(|stop_after| (0..40).map(move |seed| (stop_after, seed)))
-        {
+        for (stop_after, seed) in (0..=changes).flat_map(|stop_after| {
+            (0..u64::from(klamm_base::skip::repetitions(40))).map(move |seed| (stop_after, seed))
+        }) {
             let (mut bench, mut log) = filled();
             bench.disk.stop_after(stop_after);
             let _ = log.truncate_fully_and_start_at(start, NOW);

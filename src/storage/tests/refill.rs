@@ -175,7 +175,7 @@ fn take(owner: Owner) -> Log {
 
 #[test]
 fn refilled_log_has_the_records_outcomes_epochs_and_times_of_the_original() {
-    for seed in 0..20 {
+    for seed in 0..u64::from(klamm_base::skip::repetitions(20)) {
         let (bucket, mut bench) = (original(seed, 200), bench());
         let owner = replica(
             &bench,

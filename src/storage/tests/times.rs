@@ -300,9 +300,9 @@ fn emptied_log_keeps_its_end_offset_after_a_power_failure_at_any_point() {
             assert_eq!(delete_old_segments(&mut log, NOW).unwrap(), 1);
             bench.disk.changes() - before
         };
-        for (stop_after, seed) in
-            (0..=changes).flat_map(|stop_after| (0..40).map(move |seed| (stop_after, seed)))
-        {
+        for (stop_after, seed) in (0..=changes).flat_map(|stop_after| {
+            (0..u64::from(klamm_base::skip::repetitions(40))).map(move |seed| (stop_after, seed))
+        }) {
             let (mut bench, mut log) = filled(rolled);
             bench.disk.stop_after(stop_after);
             let _ = delete_old_segments(&mut log, NOW);

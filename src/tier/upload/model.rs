@@ -368,7 +368,7 @@ fn run(seed: u64, steps: usize, has_histories: bool) -> Result<Model, String> {
 
 #[test]
 fn kept_restore_points_have_their_objects_and_all_else_is_deleted() {
-    for seed in 0..6 {
+    for seed in 0..u64::from(klamm_base::skip::repetitions(6)) {
         let mut model = run(seed, 600, false).unwrap();
         (0..4).for_each(|_| model.job(true));
         (model.points, model.own.is_reviewed) = ([model.own.clone()].into(), false);
@@ -386,7 +386,7 @@ fn kept_restore_points_have_their_objects_and_all_else_is_deleted() {
 
 #[test]
 fn histories_never_mix() {
-    for seed in 0..150 {
+    for seed in 0..u64::from(klamm_base::skip::repetitions(150)) {
         run(seed, 150, true).unwrap();
     }
 }

@@ -73,7 +73,8 @@ pub fn poll(consumer: &BaseConsumer, most: u64) -> Vec<(Key, Offset, Value)> {
             Some(Err(_)) => {}
             None => break,
         }
-        wait = Duration::from_millis(1);
+        // The library spins in the last millisecond of a wait.
+        wait = Duration::ZERO;
     }
     records
 }

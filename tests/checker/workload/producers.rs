@@ -72,7 +72,7 @@ pub fn produce(run: &Run, process: usize) {
         .expect("the configuration is valid");
     for value in values(process) {
         while producer.in_flight_count() >= IN_FLIGHT {
-            std::thread::sleep(Duration::from_micros(500));
+            std::thread::sleep(Duration::from_millis(5));
         }
         if run.stopped() {
             break;

@@ -11,7 +11,7 @@ use crate::cli::terminal::Terminal;
 use crate::http::secured;
 use crate::support::TestNode;
 use crate::support::node::DEADLINE;
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 
 const SETTINGS: [&str; 3] = [
     "offsets.topic.num.partitions=1",

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::client::{Answer, Http};
 use crate::support::everyday::batch;
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 use crate::support::{Client, TestNode};
 
 /// Groups form at once, and topics have two partitions.

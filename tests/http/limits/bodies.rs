@@ -5,7 +5,7 @@ use klamm_base::metadata::access::AclResourceType::Topic;
 
 use super::*;
 use crate::http::secured::{allow, set_quota};
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 
 #[test]
 fn large_body_of_records_is_not_read_without_the_right_to_write() {

@@ -8,7 +8,7 @@ use klamm_base::metadata::access::AclResourceType::{Group, Topic};
 
 use super::*;
 use crate::http::secured::{self, allow};
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 
 const FURTHER_ADDRESSES: [&str; 2] = [
     "schema.registry.listener=127.0.0.1:0",

@@ -8,8 +8,8 @@ use tempfile::TempDir;
 use super::*;
 use crate::support::node::DEADLINE;
 use crate::support::process::own_port;
-use crate::support::share::eventually;
 use crate::support::skip::skip;
+use crate::support::waiting::eventually;
 
 const MANUAL: &str = include_str!("../../../docs/http-api.md");
 

@@ -1,5 +1,6 @@
 //! One user cannot take what the others need.
 
+use std::io::{self, Read as _};
 use std::time::{Duration, Instant};
 
 use klamm_base::metadata::access::AclOperation::{Read, Write};
@@ -7,13 +8,17 @@ use klamm_base::metadata::access::AclResourceType::{Group, Topic};
 
 use super::*;
 use crate::http::secured::allow;
-use crate::support::share::eventually;
+use crate::support::waiting::eventually;
 
 /// The node keeps a connection for this long while its client reads nothing.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Connections whose responses are not read.
+/// Enough to let the node write into the buffers of a socket again.
+const PIECE: u64 = 2 << 20;
+
+/// Connections whose responses are not read to their end.
 struct Unread {
+    /// With the time of the last read.
     sockets: Vec<(Instant, BufReader<TcpStream>)>,
     /// More responses than a share has room for.
     too_many: usize,
@@ -29,22 +34,29 @@ impl Unread {
         }
     }
 
-    /// Sends requests until one is refused. A slow machine needs more, because the first ones time out.
+    /// Sends requests until one is refused.
     fn fill_share(&mut self, request: impl Fn() -> BufReader<TcpStream>) {
         loop {
             assert!(Instant::now() < self.deadline, "a request is never refused");
-            let open = self
-                .sockets
-                .iter()
-                .filter(|(sent, _)| sent.elapsed() < SEND_TIMEOUT);
-            assert!(open.count() < self.too_many, "all responses are kept");
-            let sent = Instant::now();
+            assert!(self.sockets.len() < self.too_many, "all responses are kept");
+            self.keep_open();
             let mut socket = request();
             match Answer::read_head(&mut socket).unwrap().status {
-                200 => self.sockets.push((sent, socket)),
+                200 => self.sockets.push((Instant::now(), socket)),
                 status => return assert_eq!(status, 503),
             }
         }
+    }
+
+    /// On a busy machine, the first connections would time out before the share is full.
+    fn keep_open(&mut self) {
+        self.sockets.retain_mut(|(read_at, socket)| {
+            if read_at.elapsed() < SEND_TIMEOUT / 2 {
+                return true;
+            }
+            *read_at = Instant::now();
+            io::copy(&mut socket.take(PIECE), &mut io::sink()).is_ok_and(|read| read == PIECE)
+        });
     }
 }
 

@@ -12,6 +12,7 @@ const MAX_RUNS: usize = 60;
 
 pub fn shrink(mut smallest: Trial) -> Trial {
     let wanted = kind(&smallest.violations[0]);
+    let fails_alike = |trial: &Trial| trial.violations.iter().any(|it| kind(it) == wanted);
     let mut runs = 0..MAX_RUNS;
     let mut next = 0;
     while let Some(plan) = smaller(&smallest.plan).into_iter().nth(next) {
@@ -25,12 +26,23 @@ pub fn shrink(mut smallest: Trial) -> Trial {
                 smallest.bug,
             )
         });
-        match trials.find(|trial| trial.violations.iter().any(|it| kind(it) == wanted)) {
+        match trials.find(fails_alike) {
             Some(trial) => smallest = trial,
             None => next += 1,
         }
     }
-    smallest
+    // Steps after a failed one may need a workload that is gone. They would fail once the fault is fixed.
+    let cut = failed_step(&smallest.violations[0]).map(|step| {
+        let mut plan = smallest.plan.clone();
+        plan.steps.truncate(step + 1);
+        Trial::run(plan, smallest.bug)
+    });
+    cut.filter(fails_alike).unwrap_or(smallest)
+}
+
+fn failed_step(violation: &str) -> Option<usize> {
+    let (number, _) = violation.strip_prefix("step ")?.split_once(',')?;
+    number.parse().ok()
 }
 
 /// The words of a violation, without numbers, times and the details in brackets.

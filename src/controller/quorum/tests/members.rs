@@ -31,7 +31,8 @@ fn first_node_may_fail_as_soon_as_it_shows_three_voters() {
         cluster.join(3).await;
         let shown = async {
             while sizes(&cluster.nodes[&1]) != (3, 0) {
-                // A pause would miss the moments between the steps of the change.
+                // The timers of tokio would miss the moments between the steps of the change.
+                std::thread::sleep(Duration::from_micros(100));
                 tokio::task::yield_now().await;
             }
         };

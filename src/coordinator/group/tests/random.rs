@@ -87,6 +87,8 @@ fn generation(world: &World) -> Option<i32> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(klamm_base::skip::repetitions(256)))]
+
     /// Every request gets exactly one response, generations increase, the durable state matches the
     /// log, and nothing remains at the end.
     #[test]

@@ -262,7 +262,7 @@ fn tasks_are_assigned_when_the_topics_fit_the_topology() {
 
 #[test]
 fn tasks_are_active_on_one_member_whatever_happens() {
-    for seed in 0..120 {
+    for seed in 0..u64::from(klamm_base::skip::repetitions(120)) {
         let (mut random, mut fleet) = (Random(seed), Fleet::new());
         fleet.version = i16::from(seed % 3 > 0);
         fleet.world.grow("t", 5);

@@ -230,6 +230,12 @@ fn follower_converges_from_any_history() {
         .filter(|(a, b)| can_coexist(a, b))
         .collect();
     assert!(pairs.len() > 300, "{}", pairs.len());
+    // The simulated disk is slow with many files.
+    pairs.chunks(20).for_each(assert_followers_converge);
+}
+
+/// Each pair has the histories of a leader and of its follower.
+fn assert_followers_converge(pairs: &[(&History, &History)]) {
     // Also with an epoch without records at the end of the follower's log, or of the leader's.
     for empty_epochs in [
         (None, None),

@@ -115,7 +115,7 @@ fn journal_survives_a_power_failure_at_every_disk_change() {
     };
     assert!(changes > 60, "{changes}");
     for stop_after in 0..changes {
-        for seed in 0..2 {
+        for seed in 0..u64::from(klamm_base::skip::repetitions(2)) {
             let mut world = World::new();
             world.trace.push(format!("stop after {stop_after}, {seed}"));
             world.values = seed * 1000;

@@ -115,9 +115,11 @@ fn log_survives_a_crash_at_every_disk_change() {
     };
     assert!(changes > 60, "{changes}");
     let crashes: Vec<Crash> = std::iter::once(Crash::Process)
-        .chain((0..8).map(|seed| Crash::Power {
-            seed: seed * 7919 + 1,
-        }))
+        .chain(
+            (0..u64::from(klamm_base::skip::repetitions(8))).map(|seed| Crash::Power {
+                seed: seed * 7919 + 1,
+            }),
+        )
         .collect();
     // From the end, where the deliberate bug of the next test shows.
     for stop_after in (0..changes).rev() {
