@@ -7,13 +7,15 @@ use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use klamm_base::ErrorCode;
+use klamm_protocol::fields::ByTopic;
+use klamm_protocol::share_state::{DELETE, PartitionState, StateRequest};
 use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
 use crate::support::Client;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{text, topic_name};
 use crate::support::process::Launch;
-use crate::support::share::{ACCEPT, Session, configure, create_group};
+use crate::support::share::{ACCEPT, GROUP, Session, configure, create_group};
 use crate::transactions::by_hand::{Speaks, Txn, patiently, read_settled};
 
 const TOPIC_RESOURCE: i8 = 2;
@@ -277,4 +279,45 @@ fn share_group_gets_the_records_that_take_the_offsets_of_lost_ones() {
     assert_eq!(cluster.leader_besides("jobs", 0, Some(first)), second);
     (0..5).for_each(|_| produce(&cluster, "jobs", "new"));
     assert_eq!(work(&cluster, 5), [1, 2, 3, 4, 5]);
+}
+
+#[test]
+fn share_group_whose_state_is_lost_begins_again_at_the_first_record() {
+    let cluster = Cluster::start(2, FEW_SHARDS);
+    // One leader is the coordinator of the group, and the other one must ask it.
+    cluster.create_topic(0, "jobs", 2, 1);
+    let leaders = [0, 1].map(|partition| cluster.leader("jobs", partition));
+    assert_ne!(leaders[0], leaders[1]);
+    let address = cluster.nodes[0].address();
+    create_group(address, "jobs", &[]);
+    cluster.runs(&format!(
+        "config alter --group {GROUP} --add-config share.auto.offset.reset=latest"
+    ));
+    let topic_id = cluster.metadata(Some("jobs")).unwrap().topics[0].topic_id;
+    let mut share_coordinator = cluster.connect(cluster.leader("__share_group_state", 0));
+    for (partition, leader) in (0..).zip(leaders) {
+        let state = PartitionState {
+            partition,
+            ..PartitionState::default()
+        };
+        let loss = StateRequest::<DELETE> {
+            group_id: text(GROUP),
+            topics: ByTopic::group([(topic_id, state)]),
+        };
+        assert_eq!(
+            share_coordinator.call(0, &loss).results[0].partitions[0].error_code,
+            0
+        );
+        cluster.wait_for("a job", || {
+            let batch = crate::support::everyday::batch(&[b"job"]);
+            cluster
+                .connect(leader)
+                .try_produce("jobs", partition, -1, batch)
+                .ok()
+        });
+        let mut session = cluster.wait_for("a share session", || {
+            Session::open(address, "jobs", partition).ok()
+        });
+        assert_eq!(session.take(10), [(0, 1)]);
+    }
 }

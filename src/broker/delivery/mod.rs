@@ -18,6 +18,7 @@ pub mod deliveries;
 pub mod demand;
 pub mod fetch;
 pub mod letters;
+mod losses;
 pub mod owner;
 pub mod partition;
 mod rewind;

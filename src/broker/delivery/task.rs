@@ -10,8 +10,8 @@ use tracing::warn;
 
 use super::dead_letters;
 use super::deliveries::Deliveries;
+use super::losses::{forget_lost_records, read_or_begin_again};
 use super::partition::{SharePartition, Work};
-use super::rewind::rewind;
 use crate::Broker;
 use crate::bucket::{SEARCH_TIMEOUT, Search};
 use klamm_base::ErrorCode;
@@ -20,7 +20,7 @@ use klamm_base::config::def::share::OffsetReset;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::tasks::{blocking, catching};
 use klamm_coordinator::share_state::shard::NO_START;
-use klamm_protocol::share_state::{PartitionState, READ, WRITE};
+use klamm_protocol::share_state::{PartitionState, WRITE};
 use klamm_replica::isolation::Isolation;
 use klamm_replica::partition::{ListOffset, OffsetQuestion, Partition};
 use klamm_replica::uploaded::UploadedRange;
@@ -63,7 +63,7 @@ pub async fn run(
     {
         warn!(
             group = %partition.key.group, partition = %partition.log.name(), ?error,
-            "the share coordinator is not available; incomplete records will be delivered again"
+            "the share coordinator or the bucket is not available; incomplete records will be delivered again"
         );
     }
     // Clients know only some errors. With these two, they refresh their metadata and try again.
@@ -107,20 +107,8 @@ async fn load(
         leader_epoch: partition.led_since,
         ..PartitionState::default()
     };
-    let mut stored = broker
-        .ask_share_coordinator::<READ>(&partition.key, asked.clone())
-        .await?;
-    let lost_from = partition.log.with_log(|log| {
-        let epochs = log.epochs().iter().map(|it| (it.epoch, it.start_offset));
-        rewind(&mut stored, epochs, log.log_end_offset())
-    });
-    let lost_from = lost_from.ok_or(ErrorCode::NotLeaderOrFollower)?;
-    if let Some(offset) = lost_from {
-        warn!(
-            group = %partition.key.group, partition = %partition.log.name(), offset,
-            "the log has lost records that this share group had reached; the group continues at this offset"
-        );
-    }
+    let mut stored = read_or_begin_again(broker, partition, &asked).await?;
+    let lost_from = forget_lost_records(broker, partition, &mut stored).await?;
     let start = match stored.start_offset {
         NO_START => {
             let (log, reset, now) = (

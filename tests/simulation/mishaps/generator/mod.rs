@@ -46,11 +46,14 @@ pub fn covering_seeds() -> Vec<u64> {
         missing.retain(|mishap| !mishaps.contains(mishap));
         seeds.push(*seed);
     }
-    for replicas in 1..=3 {
-        let fits = |seed: &u64| {
-            let plan = generate(*seed, Mishap::ALL).plan;
-            plan.nodes > 1 && plan.replicas == replicas
-        };
+    let shapes: [fn(&Plan) -> bool; 4] = [
+        |plan| plan.nodes > 1 && plan.replicas == 1,
+        |plan| plan.replicas == 2,
+        |plan| plan.replicas == 3,
+        |plan| plan.nodes > 3 && plan.has(Workload::LongTransactions),
+    ];
+    for has_shape in shapes {
+        let fits = |seed: &u64| has_shape(&generate(*seed, Mishap::ALL).plan);
         if !seeds.iter().any(fits) {
             seeds.extend(candidates.iter().map(|(seed, _)| *seed).find(fits));
         }
@@ -526,7 +529,7 @@ mod tests {
             .map(|it| generate(it, Mishap::ALL));
         let generated: Vec<Generator> = generated.collect();
         assert!(
-            generated.len() <= 25,
+            generated.len() <= 30,
             "CI has no time for {}",
             generated.len()
         );
