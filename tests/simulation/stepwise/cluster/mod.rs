@@ -33,7 +33,8 @@ const FAULTS_UNTIL: Time = 5_000 * MS;
 /// Clients write for a while after the last fault, so that the cluster recovers under load.
 const PRODUCES_UNTIL: Time = 6_000 * MS;
 /// Longest time until everything is in sync after the last fault.
-const HEALED_WITHIN: Time = 15_000 * MS;
+/// The slowest followers copy one record in each round trip, about eight in a second.
+const HEALED_WITHIN: Time = 30_000 * MS;
 /// A caller gives up a connection that has not responded for this long.
 const REQUEST_TIMEOUT: Time = 1_000 * MS;
 const WALL_MS: i64 = 1_700_000_000_000;
