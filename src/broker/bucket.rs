@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use crate::Broker;
+use crate::epoch_search::EpochSearch;
 use klamm_base::events::Actor;
 use klamm_base::ids::TimestampMs;
 use klamm_base::{ApiError, ErrorCode};
@@ -21,9 +22,13 @@ use klamm_replica::uploaded::UploadedRange;
 
 /// For searches in the bucket, if the request has no timeout.
 pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// For each request.
+pub(crate) const PARALLEL_SEARCHES: usize = 32;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Search {
+    /// The first record. No fetch will follow.
+    First,
     /// The first record with this timestamp or a later one.
     AtOrAfter(TimestampMs),
     /// The first record with the largest timestamp, if that is at least this one.
@@ -75,5 +80,28 @@ impl Broker {
             .ok_or(ErrorCode::KafkaStorageError)?;
         let found = timeout_at(deadline, bucket.search(range, search)).await;
         found.unwrap_or(Err(ErrorCode::RequestTimedOut))
+    }
+
+    /// Completes the search, which keeps its progress after an error. `deadline` is asked for each read.
+    pub(crate) async fn search_epoch(
+        &self,
+        mut range: UploadedRange,
+        search: &mut EpochSearch,
+        deadline: impl Fn() -> Instant,
+    ) -> Result<(), ErrorCode> {
+        let start = range.offsets.start;
+        while let Some(offsets) = search.question() {
+            let deadline = deadline();
+            if Instant::now() >= deadline {
+                return Err(ErrorCode::RequestTimedOut);
+            }
+            // Records may have been deleted since the search began.
+            range.offsets = offsets.start.max(start)..offsets.end;
+            let first = self
+                .search_uploads(range.clone(), Search::First, deadline)
+                .await?;
+            search.answer(first.map(|it| (it.leader_epoch, it.offset)));
+        }
+        Ok(())
     }
 }

@@ -8,6 +8,7 @@ pub mod client_metrics;
 pub mod cluster_view;
 pub mod delivery;
 pub mod doctor;
+pub mod epoch_search;
 pub mod front;
 pub mod links;
 pub mod membership;
@@ -91,6 +92,7 @@ pub struct Broker {
 
     pub doctor: doctor::Doctor,
     pub front: front::Front,
+    pub epoch_searches: Mutex<epoch_search::EpochSearches>,
 }
 
 impl Broker {

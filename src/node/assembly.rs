@@ -77,6 +77,7 @@ pub(super) fn assemble(
         failovers: Default::default(),
         doctor: Default::default(),
         front: Default::default(),
+        epoch_searches: Default::default(),
         clock,
     };
     let restarter = broker.restarter();

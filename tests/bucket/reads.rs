@@ -201,34 +201,54 @@ fn reads_continue_over_the_gaps_of_an_earlier_compaction() {
     assert!(read.lines().count() < 40 && read.lines().last().unwrap().starts_with("record 99 "));
 }
 
-/// RP 14402
-#[test]
-fn the_end_of_an_uploaded_epoch_resets_no_consumer() {
-    let (mut site, _directory) = Site::with_directory(&[]);
-    site.tiered("t", &[5]);
-    site.restart();
-    write(&mut site.client, "t", 5..10);
-    site.await_offset("t", EARLIEST_LOCAL, 10);
+fn end_of_epoch(client: &mut Client, epoch: i32) -> Result<i64, ErrorCode> {
     let asked = OffsetForLeaderPartition::default()
         .with_current_leader_epoch(-1)
-        .with_leader_epoch(0);
+        .with_leader_epoch(epoch);
     let topic = OffsetForLeaderTopic::default()
         .with_topic(topic_name("t"))
         .with_partitions(vec![asked]);
     let request = OffsetForLeaderEpochRequest::default()
         .with_replica_id((-1).into())
         .with_topics(vec![topic]);
-    let answer = site
-        .client
+    let answer = client
         .call(4, &request)
         .topics
         .remove(0)
         .partitions
         .remove(0);
-    assert!(
-        answer.error_code == 0 && answer.leader_epoch == 0 && answer.end_offset >= 5,
-        "{answer:?}"
-    );
+    if let Some(code) = error(answer.error_code) {
+        return Err(code);
+    }
+    assert_eq!(answer.leader_epoch, epoch);
+    Ok(answer.end_offset)
+}
+
+/// An earlier end resets consumers (RP 14402). With a later one, they skip records after a truncation.
+#[test]
+fn the_end_of_an_uploaded_epoch_is_exact_or_an_error() {
+    let (mut site, mock) = Site::with_mock(&[]);
+    site.tiered("t", &[5]);
+    for offsets in [5..45, 45..50] {
+        site.restart();
+        write(&mut site.client, "t", offsets.clone());
+        site.await_offset("t", EARLIEST_LOCAL, offsets.end);
+    }
+    let [first, second, third] = [0, 5, 45].map(|offset| {
+        eventually("the batch", || {
+            let records = site.client.try_fetch("t", 0, offset, 1).ok()?.records;
+            Some(batches(&records).next()?.unwrap().header.leader_epoch)
+        })
+    });
+
+    mock.hold(true);
+    site.restart();
+    let client = &mut site.client;
+    assert_eq!(end_of_epoch(client, third), Ok(50), "this needs no store");
+    assert_eq!(end_of_epoch(client, first), Err(ErrorCode::RequestTimedOut));
+    mock.hold(false);
+    let ends = [first, second].map(|it| eventually("the end", || end_of_epoch(client, it).ok()));
+    assert_eq!(ends, [5, 45]);
 }
 
 #[test]

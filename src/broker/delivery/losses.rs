@@ -5,12 +5,13 @@ use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::partition::SharePartition;
-use super::rewind::{EpochSearch, rewind};
+use super::rewind::{end_of, rewind};
 use crate::Broker;
-use crate::bucket::{SEARCH_TIMEOUT, Search};
+use crate::bucket::SEARCH_TIMEOUT;
+use crate::epoch_search::EpochSearch;
 use klamm_base::ErrorCode;
 use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
-use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
+use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicPartition};
 use klamm_base::time::millis;
 use klamm_coordinator::group::record::owned;
 use klamm_coordinator::group::request::GroupRequest;
@@ -108,7 +109,7 @@ pub async fn forget_lost_records(
         .log
         .with_log(|log| (log.epochs().to_vec(), log.log_end_offset()));
     let (local, log_end) = local.ok_or(ErrorCode::NotLeaderOrFollower)?;
-    let first_local = local.first().map(|it| it.epoch);
+    let first_local = local.first().map_or(NO_LEADER_EPOCH, |it| it.epoch);
     let uploaded = later_epoch_in_bucket(broker, partition, stored, first_local).await?;
     let local = local.iter().map(|it| (it.epoch, it.start_offset));
     let lost_from = rewind(stored, uploaded.into_iter().chain(local), log_end);
@@ -125,24 +126,17 @@ async fn later_epoch_in_bucket(
     broker: &Broker,
     partition: &SharePartition,
     stored: &PartitionState,
-    first_local: Option<LeaderEpoch>,
+    first_local: LeaderEpoch,
 ) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
-    let Some(mut range) = partition.log.only_uploaded() else {
+    let (Some(range), Some(epoch)) = (partition.log.only_uploaded(), stored.log_epoch) else {
         return Ok(None);
     };
-    let last_uploaded = Some(range.manifest.end_epoch).filter(|it| *it >= 0);
-    let highest = first_local.into_iter().chain(last_uploaded).min();
-    let Some(mut search) = EpochSearch::new(stored, range.offsets.clone(), highest) else {
+    let offsets = range.offsets.start..range.offsets.end.min(end_of(stored));
+    let later = [first_local, range.manifest.end_epoch];
+    let Some(mut search) = EpochSearch::new(epoch, offsets, later) else {
         return Ok(None);
     };
-    while let Some(offsets) = search.question() {
-        range.offsets = offsets;
-        let (any, deadline) = (
-            Search::AtOrAfter(TimestampMs::MIN),
-            Instant::now() + SEARCH_TIMEOUT,
-        );
-        let first = broker.search_uploads(range.clone(), any, deadline).await?;
-        search.answer(first.map(|it| (it.leader_epoch, it.offset)));
-    }
+    let deadline = || Instant::now() + SEARCH_TIMEOUT;
+    broker.search_epoch(range, &mut search, deadline).await?;
     Ok(search.found)
 }

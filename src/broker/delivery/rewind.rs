@@ -4,8 +4,6 @@
 //! A log loses records only between two leader epochs. So each state is stored with the epoch of the
 //! log at that time, and applies only below the start of the next epoch.
 
-use std::ops::Range;
-
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_coordinator::share_state::batches::below;
@@ -30,53 +28,10 @@ pub fn rewind(
     Some(valid_end)
 }
 
-fn end_of(state: &PartitionState) -> Offset {
+/// The offset after the last record that has a state.
+pub fn end_of(state: &PartitionState) -> Offset {
     let last = state.batches.last();
     last.map_or(state.start_offset, |batch| batch.last_offset + 1)
-}
-
-/// A binary search for the first uploaded record that is newer than a state, although the state covers its
-/// offset. A log forgets the epochs of the records that are only in the bucket.
-pub struct EpochSearch {
-    stored: LeaderEpoch,
-    unknown: Range<Offset>,
-    from: Offset,
-    pub found: Option<(LeaderEpoch, Offset)>,
-}
-
-impl EpochSearch {
-    /// `None` if there is no such record. No record in `uploaded` has an epoch above `highest`.
-    pub fn new(
-        state: &PartitionState,
-        uploaded: Range<Offset>,
-        highest: Option<LeaderEpoch>,
-    ) -> Option<Self> {
-        let stored = state.log_epoch?;
-        let unknown = uploaded.start..uploaded.end.min(end_of(state));
-        highest.is_none_or(|it| it > stored).then_some(Self {
-            stored,
-            // If nothing was lost, the last record shows that.
-            from: unknown.end - 1,
-            unknown,
-            found: None,
-        })
-    }
-
-    /// The offsets whose first record is needed next.
-    pub fn question(&self) -> Option<Range<Offset>> {
-        (!self.unknown.is_empty()).then_some(self.from..self.unknown.end)
-    }
-
-    pub fn answer(&mut self, first: Option<(LeaderEpoch, Offset)>) {
-        match first {
-            Some((epoch, offset)) if epoch <= self.stored => {
-                assert!(offset >= self.from, "the search advances");
-                self.unknown.start = offset + 1;
-            }
-            _ => (self.unknown.end, self.found) = (self.from, first.or(self.found)),
-        }
-        self.from = self.unknown.start.midpoint(self.unknown.end);
-    }
 }
 
 #[cfg(test)]
@@ -116,47 +71,6 @@ mod tests {
             rewound(Some(4), &[(0, 0), (6, 1), (8, 400)], 500),
             (1, None)
         );
-    }
-
-    /// For a state of epoch 4 up to offset 100. Returns the found offset, and the number of reads.
-    fn searched(
-        next_epoch_from: i64,
-        exists: fn(&i64) -> bool,
-        highest: i32,
-    ) -> (Option<i64>, u32) {
-        let state = PartitionState {
-            start_offset: 100,
-            log_epoch: Some(4),
-            ..PartitionState::default()
-        };
-        let Some(mut search) = EpochSearch::new(&state, 10..200, Some(highest)) else {
-            return (None, 0);
-        };
-        let mut reads = 0;
-        while let Some(mut offsets) = search.question() {
-            let first = offsets.find(exists);
-            search.answer(first.map(|at| (if at < next_epoch_from { 4 } else { 6 }, at)));
-            reads += 1;
-        }
-        (search.found.map(|(_, offset)| offset), reads)
-    }
-
-    #[test]
-    fn start_of_the_next_epoch_is_found_in_the_bucket() {
-        let patterns: [fn(&i64) -> bool; 3] = [|_| true, |at| at % 7 == 0, |_| false];
-        for exists in patterns {
-            for from in 0..120 {
-                let (found, reads) = searched(from, exists, 6);
-                assert_eq!(found, (from.max(10)..100).find(exists), "{from}");
-                assert!(reads <= 8, "{from}: {reads}");
-            }
-        }
-    }
-
-    #[test]
-    fn intact_log_needs_at_most_one_read_of_the_bucket() {
-        assert_eq!(searched(100, |_| true, 6), (None, 1));
-        assert_eq!(searched(200, |_| true, 4), (None, 0));
     }
 
     #[test]

@@ -35,6 +35,7 @@ impl Tier {
             return Err(ErrorCode::KafkaStorageError);
         }
         let target = match search {
+            Search::First => TimestampMs::MIN,
             Search::AtOrAfter(target) => target,
             Search::Largest(least) => least.max(self.largest(&range, manifest.clone()).await?),
         };
@@ -60,7 +61,7 @@ impl Tier {
             let index = self.wait_for(&range, |reader| reader.index(&entry)).await?;
             let mut within = range.clone();
             within.offsets.end = offsets.end.min(entry.end);
-            if let Some(found) = self.search_entry(&within, &index, target).await? {
+            if let Some(found) = self.search_entry(&within, &index, target, search).await? {
                 return Ok(Some(found));
             }
         }
@@ -114,6 +115,7 @@ impl Tier {
         range: &UploadedRange,
         index: &Arc<Index>,
         target: TimestampMs,
+        search: Search,
     ) -> Result<Option<Found>, ErrorCode> {
         for (at, chunk) in index.chunks.iter().enumerate() {
             if index.offsets(at..at + 1).start >= range.offsets.end {
@@ -137,15 +139,15 @@ impl Tier {
                     .unwrap_or(Some(None))
             };
             let found = blocking(searching).await.ok_or(ErrorCode::CorruptMessage)?;
+            if found.is_none() || matches!(search, Search::First) {
+                let mut reader = self.reader(range, None);
+                let key = reader.key(index.entry.name, Item::Span(span.chunks.start));
+                let now = reader.now;
+                reader.cache.release(key, now);
+            }
             if found.is_some() {
                 return Ok(found);
             }
-            let mut reader = self.reader(range, None);
-            let (key, now) = (
-                reader.key(index.entry.name, Item::Span(span.chunks.start)),
-                reader.now,
-            );
-            reader.cache.release(key, now);
         }
         Ok(None)
     }

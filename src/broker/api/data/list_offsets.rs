@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::bucket::{SEARCH_TIMEOUT, Search};
+use crate::bucket::{PARALLEL_SEARCHES, SEARCH_TIMEOUT, Search};
 use klamm_base::ErrorCode;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::access::AclOperation::Describe;
@@ -44,8 +44,6 @@ const MAX_TIMESTAMP: TimestampMs = -3;
 const EARLIEST_LOCAL: TimestampMs = -4;
 const LATEST_TIERED: TimestampMs = -5;
 const EARLIEST_PENDING_UPLOAD: TimestampMs = -6;
-
-const PARALLEL_SEARCHES: usize = 32;
 
 pub fn handle(cx: &Context, mut request: ListOffsetsRequest) -> Reply<ListOffsetsResponse> {
     let version = cx.version();
