@@ -132,9 +132,7 @@ fn produce_reports_every_record_if_the_broker_stays_down() {
         "60000",
     ];
     assert!(klamm(&broker, &arrived).wait().expect("it ends").success());
-    let pid =
-        Pid::from_raw(i32::try_from(broker.pid()).expect("a process id")).expect("it is not 0");
-    kill_process(pid, Signal::STOP).expect("the broker can be stopped");
+    broker.pause();
     feed(&[0, 0, 1, 1]);
     // This makes the first expired batches older than the others.
     std::thread::sleep(Duration::from_millis(500));

@@ -496,6 +496,14 @@ impl BrokerProcess {
     /// Stops the process without ending it (SIGSTOP).
     pub fn pause(&self) {
         self.signal(Signal::STOP);
+        // The other threads still answer requests until one thread has taken the signal.
+        super::waiting::wait_until("the broker is paused", || {
+            let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid()));
+            threads.expect("its threads").flatten().any(|thread| {
+                std::fs::read_to_string(thread.path().join("status"))
+                    .is_ok_and(|status| status.contains("State:\tT"))
+            })
+        });
     }
 
     /// Continues a paused process.

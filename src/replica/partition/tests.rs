@@ -120,7 +120,8 @@ fn records_wait_for_the_disk_only_while_the_isr_has_one_member() {
 
 #[test]
 fn high_watermark_stands_still_below_min_isr() {
-    let mut replicas = Replicas::new(vec![registration(OWN, &[1, 2])]);
+    let manager = replica_manager_without_flushers(OWN);
+    let mut replicas = Replicas::on(manager, vec![registration(OWN, &[1, 2])]);
     replicas.config.min_insync_replicas = MinIsr::Set(2);
     replicas.apply();
     let partition = replicas.partition(0);
@@ -129,6 +130,7 @@ fn high_watermark_stands_still_below_min_isr() {
     assert_eq!(high_watermark(&partition), 1);
     append(&partition);
     replicas.change(|partition| partition.isr = [1].into_iter().collect());
+    replicas.manager.logs.flush_pending();
     fetch(&partition, 2, 2, 0).unwrap();
     assert_eq!(high_watermark(&partition), 1);
     assert_eq!(
