@@ -135,16 +135,30 @@ impl ClusterClock {
     /// Chooses the clock for timestamps: the median, or the later of the two in the middle. Call this
     /// regularly, because the own clock may jump.
     pub fn correct(&self) {
-        let (own, others) = self.times();
-        let known = others.iter().filter_map(|(_, time)| *time);
-        let mut times: Vec<_> = known.chain([own]).collect();
-        times.sort_unstable();
+        let (own, times) = self.sorted_times();
         let median = times[times.len() / 2];
         let correction = match agree(own, median) || has_bug(Bug::WrongClockDeletes) {
             true => NO_CORRECTION,
             false => median.saturating_sub(self.mono_ms()),
         };
         self.shared.correction.store(correction, Ordering::Relaxed);
+    }
+
+    /// The time by which scheduled records are due. Unlike [`Self::record_time`], it notices a jump at once,
+    /// and takes the earlier of the two clocks in the middle.
+    pub fn delivery_time(&self) -> TimestampMs {
+        let (own, times) = self.sorted_times();
+        let median = times[(times.len() - 1) / 2];
+        if agree(own, median) { own } else { median }
+    }
+
+    /// The own clock, and all known ones including it.
+    fn sorted_times(&self) -> (TimestampMs, Vec<TimestampMs>) {
+        let (own, others) = self.times();
+        let known = others.iter().filter_map(|(_, time)| *time);
+        let mut times: Vec<_> = known.chain([own]).collect();
+        times.sort_unstable();
+        (own, times)
     }
 
     /// What the own clock and the others show now.
@@ -205,6 +219,18 @@ mod tests {
         }
         let deletion = clock.deletion_time().map(|time| time - NOW);
         (deletion, clock.record_time() - NOW)
+    }
+
+    #[test]
+    fn clock_that_jumps_ahead_makes_no_record_due() {
+        for others in [1, 2] {
+            let (own, hand) = Clock::manual(NOW);
+            let clock = ClusterClock::new(own);
+            clock.compare_with(0..others);
+            (0..others).for_each(|id| clock.read(id, NOW));
+            hand.set_wall_ms(NOW + MONTH);
+            assert_eq!(clock.delivery_time(), NOW);
+        }
     }
 
     #[test]

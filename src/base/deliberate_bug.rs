@@ -119,6 +119,12 @@ pub enum Bug {
     LateMarker,
     /// A connection for markers stays in use although it gets no responses.
     DeadConnectionKept,
+    /// The next record of a key is delivered before the completion of the last one is committed.
+    KeyFreedEarly,
+    /// The clock decides whether a record enters the schedule.
+    ClockChoosesPath,
+    /// A schedule releases records while it reads the log again.
+    CursorMovesInRefill,
 }
 
 #[cfg(debug_assertions)]

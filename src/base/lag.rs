@@ -1,11 +1,23 @@
 //! How far a consumer is behind: one definition for metrics and commands. Pure.
 
+use serde::Serialize;
+
 use super::ids::Offset;
 
 /// Records that a consumer at `committed` can still read. Records before the log start offset no
 /// longer exist, and a log that was cut may end before the committed offset.
 pub fn lag(committed: Offset, log_start: Offset, end: Offset) -> i64 {
     end.saturating_sub(committed.max(log_start)).max(0)
+}
+
+/// The records of a partition that a share group may not deliver yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct HeldRecords {
+    /// Their time has not come, so they are no lag.
+    pub scheduled: i64,
+    pub waiting_for_key: i64,
+    /// The record for which most of those wait.
+    pub blocking_offset: Option<Offset>,
 }
 
 /// The age of the oldest unread record, in milliseconds.

@@ -230,7 +230,7 @@ impl Client {
     }
 
     /// With `keys`, returns only these, and their synonyms.
-    pub(crate) async fn describe_keys(
+    pub async fn describe_keys(
         &self,
         topics: &[&str],
         keys: Option<&[&'static str]>,

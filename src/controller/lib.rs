@@ -16,6 +16,7 @@ pub mod balance;
 mod balance_notes;
 mod brokers;
 mod cluster;
+mod config_levels;
 mod decision;
 mod events;
 mod links;

@@ -89,6 +89,20 @@ numbers! {
     i64, try_get_i64, put_i64;
 }
 
+impl<T: Field> Field for Box<T> {
+    fn get<B: ByteBuf>(buf: &mut B, version: i16) -> Result<Self, CodecError> {
+        T::get(buf, version).map(Box::new)
+    }
+
+    fn put<B: ByteBufMut>(&self, buf: &mut B, version: i16) {
+        T::put(self, buf, version);
+    }
+
+    fn json(&self) -> Value {
+        T::json(self)
+    }
+}
+
 impl Field for bool {
     fn get<B: ByteBuf>(buf: &mut B, _: i16) -> Result<Self, CodecError> {
         Ok(get_i8(buf)? != 0)

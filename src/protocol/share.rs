@@ -5,6 +5,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::fields::{ByTopic, api, fields};
+use super::share_state::QueueSummary;
 
 api!(78, 1..=2, ShareFetchRequest => ShareFetchResponse);
 api!(79, 1..=2, ShareAcknowledgeRequest => ShareAcknowledgeResponse);
@@ -151,6 +152,8 @@ fields! {
         start_offset: i64 = -1,
         leader_epoch: i32,
         [since 1] lag: i64 = -1,
+        /// Only klamm has it.
+        [tag 10_000] queue: Option<Box<QueueSummary>>,
         error_code: i16,
         error_message: Option<StrBytes>,
     }

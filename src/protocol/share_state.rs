@@ -7,6 +7,7 @@ use kafka_protocol::protocol::{HeaderVersion, StrBytes, VersionRange};
 use super::codec::{ApiMessage, ApiRequest, CodecError};
 use super::fields::{ByTopic, Field, Tags, fields};
 use super::wire::*;
+use klamm_base::lag::HeldRecords;
 
 pub const INITIALIZE: i16 = 83;
 pub const READ: i16 = 84;
@@ -27,6 +28,68 @@ fields! {
         last_offset: i64,
         delivery_state: i8,
         delivery_count: i16,
+    }
+
+    /// What order by key and delivery times add to the state (decision 0068). Needs level 3 of `klamm.version`.
+    QueueState {
+        /// Differs for each write.
+        version: i64,
+        /// A write applies only to the state with this version. It is 0 without a `QueueState`.
+        previous_version: i64,
+        schedule: Option<StoredSchedule>,
+        /// Incomplete records that the schedule has released. Writes and updates have only the changes.
+        open: Vec<StateBatch>,
+        /// The earliest time of a scheduled record that is due and not complete.
+        due_since: Option<i64>,
+        waiting_for_key: i64,
+        /// The record for which most of those wait.
+        blocking_offset: Option<i64>,
+    }
+
+    /// The scheduled records that are not released: those from the offset `from` on whose time and offset
+    /// are above the cursor. The batches of the state call them complete.
+    StoredSchedule {
+        cursor_time: i64,
+        cursor_offset: i64,
+        from: i64,
+        records: i64,
+        /// The log has lost its end, so `records` may be too high.
+        is_truncated: bool,
+        /// Those of the records that wait for a free lock.
+        due: i64,
+        /// When the first of the others is due.
+        next_time: i64,
+    }
+
+    /// The lag is what follows `position`, less `completed`, plus `due`.
+    QueueSummary {
+        /// The first record that is neither complete nor scheduled.
+        position: i64,
+        /// Later records that are complete or scheduled.
+        completed: i32,
+        /// Scheduled records that are due and not complete.
+        due: i64,
+        due_since: Option<i64>,
+        /// Those that are not due.
+        scheduled: i64,
+        waiting_for_key: i64,
+        blocking_offset: Option<i64>,
+    }
+}
+
+impl QueueState {
+    pub fn has_scheduled_records(&self) -> bool {
+        self.schedule.is_some() || !self.open.is_empty()
+    }
+}
+
+impl QueueSummary {
+    pub fn held(&self) -> HeldRecords {
+        HeldRecords {
+            scheduled: self.scheduled,
+            waiting_for_key: self.waiting_for_key,
+            blocking_offset: self.blocking_offset,
+        }
     }
 }
 
@@ -58,11 +121,26 @@ pub struct PartitionState {
     pub log_epoch: Option<i32>,
     /// In a write: the log has lost its records from this offset on. Only klamm has it.
     pub lost_from: Option<i64>,
+    pub queue: Option<Box<QueueState>>,
+    /// In the summary of a state that has a `queue`.
+    pub queue_summary: Option<Box<QueueSummary>>,
+}
+
+impl PartitionState {
+    /// Of a summary: the first record that counts as unread, and the number of later ones that do not.
+    pub fn position(&self) -> (i64, i32) {
+        match &self.queue_summary {
+            Some(queue) => (queue.position, queue.completed),
+            None => (self.start_offset, self.complete_count.max(0)),
+        }
+    }
 }
 
 /// Tags of the fields that only klamm has, far above those of Kafka.
 const LOG_EPOCH_TAG: i32 = 10_000;
 const LOST_FROM_TAG: i32 = 10_001;
+const QUEUE_TAG: i32 = 10_002;
+const QUEUE_SUMMARY_TAG: i32 = 10_003;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateRequest<const KEY: i16> {
@@ -140,6 +218,8 @@ fn get_topics<B: ByteBuf>(
         let tags = Tags::get(buf)?;
         tags.read(LOG_EPOCH_TAG, &mut state.log_epoch)?;
         tags.read(LOST_FROM_TAG, &mut state.lost_from)?;
+        tags.read(QUEUE_TAG, &mut state.queue)?;
+        tags.read(QUEUE_SUMMARY_TAG, &mut state.queue_summary)?;
         Ok::<_, CodecError>(state)
     };
     let topics = get_array(buf, |buf| {
@@ -176,6 +256,8 @@ fn put_topics<B: ByteBufMut>(buf: &mut B, topics: &[ByTopic<PartitionState>], pa
             Tags::default()
                 .with(LOG_EPOCH_TAG, &state.log_epoch, &None)
                 .with(LOST_FROM_TAG, &state.lost_from, &None)
+                .with(QUEUE_TAG, &state.queue, &None)
+                .with(QUEUE_SUMMARY_TAG, &state.queue_summary, &None)
                 .put(buf);
         }
         put_tagged(buf, &no_tags);

@@ -9,6 +9,7 @@ mod configs;
 mod documentation;
 mod every_version;
 mod fetch;
+mod jobs;
 mod log_moves;
 mod redrive;
 mod replicas;

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use bytes::Bytes;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
@@ -118,6 +119,8 @@ pub struct Session {
     pub epoch: i32,
     /// The throttle time of the last fetch.
     pub throttle_ms: i32,
+    /// Its batches.
+    pub batches: Bytes,
 }
 
 impl Session {
@@ -147,6 +150,7 @@ impl Session {
             partition,
             epoch: -1,
             throttle_ms: 0,
+            batches: Bytes::new(),
         })
     }
 
@@ -161,6 +165,7 @@ impl Session {
             partition: 0,
             epoch: -1,
             throttle_ms: 0,
+            batches: Bytes::new(),
         }
     }
 
@@ -202,6 +207,7 @@ impl Session {
         let mut records = Vec::new();
         for (_, partition) in ByTopic::each(&response.responses) {
             result(partition.error_code)?;
+            self.batches = partition.records.clone();
             for it in &partition.acquired_records {
                 records.extend(
                     (it.first_offset..=it.last_offset).map(|offset| (offset, it.delivery_count)),

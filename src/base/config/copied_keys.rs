@@ -5,6 +5,7 @@
 use super::alter;
 use super::def::TOPIC;
 use super::settings::{Overrides, Settings};
+use super::topic::{DELIVERY_DELAY_MAX, TopicConfig};
 
 /// Keys about the nodes and disks of a cluster. Each cluster has its own values.
 const OWN_KEYS: [&str; 6] = [
@@ -70,7 +71,12 @@ pub fn copied_keys<'a>(
         if is_default && !is_own {
             continue;
         }
-        if alter::new_topic(settings, &[(key, Some(value))]).is_ok() {
+        let mut alone = vec![(key, Some(value))];
+        if key == DELIVERY_DELAY_MAX {
+            // The retention of the source counts for it, not the default of this cluster.
+            alone.push(("cleanup.policy", Some("")));
+        }
+        if alter::new_topic(settings, &alone).is_ok() {
             copied.values.insert(key.to_owned(), value.to_owned());
         } else {
             copied.unsupported.push(format!("{key}={value}"));
@@ -85,6 +91,13 @@ pub fn copied_keys<'a>(
         .unsupported
         .iter()
         .any(|it| it.starts_with("min.compaction.lag.ms="))
+    {
+        copied.values.insert("cleanup.policy".into(), String::new());
+    }
+    // The defaults of the source may delete scheduled records, and no topic may have such configs of its own.
+    if TopicConfig::resolve(settings, &copied.values)
+        .conflict_with_delays()
+        .is_some()
     {
         copied.values.insert("cleanup.policy".into(), String::new());
     }
@@ -152,6 +165,22 @@ mod tests {
             ("min.compaction.lag.ms", "long"),
         ];
         assert_eq!(copied(&source, "cleanup.policy").as_deref(), Some(""));
+    }
+
+    #[test]
+    fn delay_above_the_default_retention_is_copied() {
+        for (retention, policy) in [("9000000000", None), ("5", Some(""))] {
+            let source = [
+                (DELIVERY_DELAY_MAX, "3000000000"),
+                ("retention.ms", retention),
+                ("cleanup.policy", "delete"),
+            ];
+            assert_eq!(
+                copied(&source, DELIVERY_DELAY_MAX).as_deref(),
+                Some("3000000000")
+            );
+            assert_eq!(copied(&source, "cleanup.policy").as_deref(), policy);
+        }
     }
 
     #[test]

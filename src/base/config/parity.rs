@@ -83,6 +83,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("streams.num.warmup.replicas", INTERNAL),
     ("streams.acceptable.recovery.lag", INTERNAL),
     ("streams.task.offset.interval.ms", INTERNAL),
+    ("delivery.delay.max.ms", "Only in klamm."),
+    ("share.delivery.order", "Only in klamm."),
     ("share.retry.backoff.ms", "Only in klamm."),
     ("share.retry.backoff.max.ms", "Only in klamm."),
     ("share.partition.max.record.locks", "Kafka counts all records after the oldest incomplete one. klamm counts only incomplete records, so that one slow record does not stop its partition."),

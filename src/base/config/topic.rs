@@ -10,6 +10,7 @@ use super::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use super::settings::{Overrides, Settings};
 
 pub(super) const ENABLE: &str = "remote.storage.enable";
+pub const DELIVERY_DELAY_MAX: &str = "delivery.delay.max.ms";
 
 impl TopicConfig {
     /// The configuration of a topic with `overrides`, on a broker with these settings.
@@ -50,11 +51,30 @@ impl TopicConfig {
     }
 
     /// Checks keys that are valid by themselves but not together (`LogConfig.validateValues`).
-    /// Returns Kafka's message.
+    /// Returns Kafka's message, if it has one.
     pub fn conflict(&self) -> Option<String> {
         let (min, max) = (self.min_compaction_lag_ms, self.max_compaction_lag_ms);
         (min > max)
             .then(|| format!("conflict topic config setting min.compaction.lag.ms ({min}) > max.compaction.lag.ms ({max})"))
+            .or_else(|| self.conflict_with_delays())
+    }
+
+    pub(super) fn conflict_with_delays(&self) -> Option<String> {
+        let delay = self.delivery_delay_max_ms;
+        let needed = if delay == 0 {
+            return None;
+        } else if self.cleanup_compact {
+            "cleanup.policy=delete".to_owned()
+        } else if self.cleanup_delete && self.retention_bytes >= 0 {
+            "retention.bytes=-1".to_owned()
+        } else if self.cleanup_delete && (0..=delay).contains(&self.retention_ms) {
+            format!("a longer retention.ms than that, not {}", self.retention_ms)
+        } else {
+            return None;
+        };
+        Some(format!(
+            "A topic with {DELIVERY_DELAY_MAX}={delay} needs {needed}. Otherwise records could be deleted before they are due."
+        ))
     }
 }
 

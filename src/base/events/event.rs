@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::topics::Topics;
 use crate::ids::{BrokerId, TimestampMs};
+use crate::words::plural;
 
 /// Longest message in bytes. Clients choose parts of some messages.
 const MESSAGE_MAX: usize = 1000;
@@ -135,6 +136,17 @@ pub struct Event {
 }
 
 impl Event {
+    pub fn deleted_unread(group: &str, topic: &str, records: i64) -> Self {
+        let message = format!(
+            "The group has lost {} to a deletion.",
+            plural(records, "unread record")
+        );
+        let mut event = Self::new(Kind::DeletedUnread, message).group(group);
+        event.topics.add(topic, None);
+        event.records = Some(records);
+        event
+    }
+
     /// The time and the number are set when it is recorded.
     pub fn new(kind: Kind, message: impl Into<String>) -> Self {
         let mut message = message.into();

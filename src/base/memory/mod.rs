@@ -23,6 +23,8 @@ pub enum Share {
     Compaction,
     BucketReads,
     Uploads,
+    /// The times of the records that share groups deliver later.
+    Schedules,
     /// In the page cache: records that wait for their write-back.
     WriteBack,
     /// In the page cache: records that no consumer has requested yet.
@@ -30,7 +32,7 @@ pub enum Share {
 }
 
 impl Share {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Requests,
         Self::KeptBuffers,
         Self::Responses,
@@ -41,6 +43,7 @@ impl Share {
         Self::Compaction,
         Self::BucketReads,
         Self::Uploads,
+        Self::Schedules,
         Self::WriteBack,
         Self::ReadAhead,
     ];
@@ -50,8 +53,10 @@ impl Share {
             Self::Requests => 16,
             Self::WriteBack => 6,
             Self::Responses | Self::Replication | Self::Producers => 4,
-            Self::Compaction | Self::BucketReads | Self::Uploads | Self::ReadAhead => 4,
+            Self::Compaction | Self::BucketReads | Self::Uploads => 4,
+            Self::ReadAhead => 3,
             Self::KeptBuffers | Self::FetchSessions | Self::PageTables => 2,
+            Self::Schedules => 1,
         }
     }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use super::def::metrics;
 use super::samples::{Label, Samples};
 use super::share;
-use crate::lag::Age;
+use crate::lag::{Age, HeldRecords};
 
 metrics! {
     /// Groups that this broker coordinates. Lag and offsets have the names of the widespread
@@ -99,6 +99,8 @@ pub struct GroupGauges {
 pub struct TopicOffsets {
     pub topic: Arc<str>,
     pub partitions: Vec<CommittedOffset>,
+    /// By partition. Empty without order by key and delivery times.
+    pub held: Vec<(i32, HeldRecords)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -137,6 +139,7 @@ impl Samples {
                 } else if let Some(lag) = topic.lags().reduce(i64::saturating_add) {
                     self.add(&share::LAG, &[(&group).into(), (&topic.topic).into()], lag);
                 }
+                self.held_records(&group, &topic.topic, &topic.held);
                 self.ages(&group, &topic);
                 self.unknown_partitions(&group, &topic);
             }
@@ -152,7 +155,9 @@ impl Samples {
     }
 
     fn offsets(&mut self, group: &Arc<str>, offsets: &TopicOffsets) {
-        let TopicOffsets { topic, partitions } = offsets;
+        let TopicOffsets {
+            topic, partitions, ..
+        } = offsets;
         let of_topic = [Label::from(group), topic.into()];
         if self.per_partition {
             for committed in partitions {
@@ -181,7 +186,13 @@ impl Samples {
         }
     }
 
-    fn ages(&mut self, group: &Arc<str>, TopicOffsets { topic, partitions }: &TopicOffsets) {
+    fn ages(
+        &mut self,
+        group: &Arc<str>,
+        TopicOffsets {
+            topic, partitions, ..
+        }: &TopicOffsets,
+    ) {
         if self.per_partition {
             for committed in partitions {
                 if let Some(ms) = committed.age.least_ms() {
@@ -225,6 +236,7 @@ mod tests {
             members: 2,
             is_share: false,
             topics: vec![TopicOffsets {
+                held: Vec::new(),
                 topic: "orders".into(),
                 partitions,
             }],

@@ -5,18 +5,27 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::def::metrics;
 use super::samples::Samples;
+use crate::lag::HeldRecords;
 
 metrics! {
-    /// The coordinator of a group has its lag, also while no worker runs. The leaders of the partitions have
-    /// its other series, which end about a minute after its last fetch.
+    /// The coordinator of a group has its lag and the records that wait for a time or a key, also while no worker
+    /// runs. The leaders of the partitions have its other series, which end about a minute after its last fetch.
     area "Share groups";
 
     /// Share consumers that fetch from this broker.
     pub SESSIONS = gauge "kafka_server_sharesessioncache_sharesessionscount" [];
-    /// Records that a group has not completed yet.
+    /// Records that a group has not completed yet, without the scheduled ones.
     pub LAG = gauge "klamm_sharegroup_lag" ["group", "topic"];
     /// Those of them that were delivered at least once.
     pub IN_FLIGHT = gauge "klamm_sharegroup_in_flight" ["group", "topic"];
+    /// Those of them that wait for an earlier record of their key.
+    pub WAITING = gauge "klamm_sharegroup_waiting_for_key" ["group", "topic"];
+    /// Offset of the record for which most others of a partition wait. There is no series while none waits.
+    pub BLOCKING = gauge "klamm_sharegroup_blocking_offset" ["group", "topic", "partition"];
+    /// Records whose delivery time has not come.
+    pub SCHEDULED = gauge "klamm_sharegroup_scheduled" ["group", "topic"];
+    /// Scheduled records that were deleted before a group had completed them.
+    pub LOST_SCHEDULED = counter "klamm_sharegroup_lost_scheduled_records" [];
     /// Records that wait for their dead letter. If this stays above 0, the log says why.
     pub ARCHIVING = gauge "klamm_sharegroup_waiting_dead_letters" ["group", "topic"];
     /// Acknowledged records: Accept, Release, Reject or Renew.
@@ -30,6 +39,7 @@ pub struct ShareMetrics {
     /// By the number of their type. Gaps are not shown.
     acknowledged: [AtomicU64; 5],
     dead_letters: AtomicU64,
+    lost_scheduled: AtomicU64,
 }
 
 impl ShareMetrics {
@@ -41,6 +51,10 @@ impl ShareMetrics {
         self.dead_letters.fetch_add(records, Relaxed);
     }
 
+    pub fn scheduled_lost(&self, records: u64) {
+        self.lost_scheduled.fetch_add(records, Relaxed);
+    }
+
     pub(super) fn collect(&self, out: &mut Samples) {
         for (count, name) in self.acknowledged[1..]
             .iter()
@@ -49,6 +63,7 @@ impl ShareMetrics {
             out.add(&ACKNOWLEDGEMENTS, &[name.into()], count.load(Relaxed));
         }
         out.add(&DEAD_LETTERS, &[], self.dead_letters.load(Relaxed));
+        out.add(&LOST_SCHEDULED, &[], self.lost_scheduled.load(Relaxed));
     }
 }
 
@@ -56,18 +71,50 @@ impl ShareMetrics {
 pub struct SharePartitionGauges {
     pub group: Arc<str>,
     pub topic: Arc<str>,
-    pub incomplete: i64,
+    pub in_flight: i64,
     pub archiving: i64,
 }
 
 impl Samples {
+    pub(super) fn held_records(
+        &mut self,
+        group: &Arc<str>,
+        topic: &Arc<str>,
+        partitions: &[(i32, HeldRecords)],
+    ) {
+        if partitions.is_empty() {
+            return;
+        }
+        let labels = [group.into(), topic.into()];
+        let all = partitions.iter().map(|(_, held)| held);
+        self.add(
+            &SCHEDULED,
+            &labels,
+            all.clone().map(|it| it.scheduled).sum::<i64>(),
+        );
+        self.add(
+            &WAITING,
+            &labels,
+            all.map(|it| it.waiting_for_key).sum::<i64>(),
+        );
+        for (partition, held) in partitions {
+            if let Some(offset) = held.blocking_offset {
+                self.add(
+                    &BLOCKING,
+                    &[group.into(), topic.into(), (*partition).into()],
+                    offset,
+                );
+            }
+        }
+    }
+
     pub fn share_groups(&mut self, sessions: usize, mut partitions: Vec<SharePartitionGauges>) {
         self.add(&SESSIONS, &[], sessions);
         partitions.sort_by(|a, b| (&a.group, &a.topic).cmp(&(&b.group, &b.topic)));
         for same in partitions.chunk_by(|a, b| a.group == b.group && a.topic == b.topic) {
             let labels = [(&same[0].group).into(), (&same[0].topic).into()];
             let sum = |value: fn(&SharePartitionGauges) -> i64| same.iter().map(value).sum::<i64>();
-            self.add(&IN_FLIGHT, &labels, sum(|it| it.incomplete));
+            self.add(&IN_FLIGHT, &labels, sum(|it| it.in_flight));
             self.add(&ARCHIVING, &labels, sum(|it| it.archiving));
         }
     }

@@ -8,18 +8,26 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use super::demand::Demand;
-use super::partition::{Delivery, SharePartition};
+use super::excerpt::Excerpt;
+use super::labels::is_slow_to_read;
+use super::partition::SharePartition;
 use super::sessions::Turn;
 use crate::Broker;
 use klamm_base::ErrorCode;
+use klamm_base::config::ShareGroupConfig;
+use klamm_base::config::def::share::IsolationLevel;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{Offset, TopicId};
+use klamm_base::tasks::blocking;
 use klamm_protocol::record::batches::batches;
 use klamm_replica::fetch::read_one;
 use klamm_replica::isolation::Isolation;
-use klamm_replica::partition::PartitionRead;
+use klamm_replica::partition::{Partition, PartitionRead};
 use klamm_replica::waiters::{Signal, Ticket};
 use klamm_storage::cleaner::LogOwner;
+
+/// A fetch stops collecting scattered records of a partition when it has read this many bytes of the log.
+const COLLECTED_BYTES_MAX: usize = 8 << 20;
 
 pub struct ShareFetch {
     pub partitions: Vec<Arc<SharePartition>>,
@@ -31,7 +39,26 @@ pub struct ShareFetch {
 }
 
 /// The partitions that have records or an error.
-pub type Fetched = Vec<((TopicId, i32), Result<Delivery, ErrorCode>)>;
+pub type Fetched = Vec<((TopicId, i32), Result<Excerpt, ErrorCode>)>;
+
+/// The result of one read.
+enum Taken {
+    /// With the offset after their last batch.
+    Records(Excerpt, Offset),
+    /// The records were deleted or skipped, or another member was faster.
+    Missed,
+    /// They are not written or not downloaded yet.
+    NotYet,
+    /// The fetch takes no more.
+    Enough,
+}
+
+pub fn isolation_of(config: &ShareGroupConfig) -> Isolation {
+    match config.isolation_level {
+        IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
+        IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
+    }
+}
 
 impl ShareFetch {
     pub async fn run(mut self, broker: &Broker) -> Fetched {
@@ -80,50 +107,100 @@ impl ShareFetch {
         &mut self,
         partition: &SharePartition,
         broker: &Broker,
-    ) -> Result<Option<Delivery>, ErrorCode> {
-        let mut tried = None;
-        // The offset moves if all records were skipped, or another member was faster.
-        while let Some((offset, bytes)) = partition.next_read()?
-            && tried.replace(offset) != Some(offset)
-        {
-            let (log, bytes) = (&partition.log, bytes.min(self.max_bytes));
-            let signal = Some(&self.turn.signal);
-            let mut read =
-                read_one(&broker.replicas, log, offset, bytes, self.isolation, signal).await;
-            if has_bug(Bug::ShareSkipsUploads) && log.readable().is_some_and(|it| offset < it.start)
-            {
-                read = Err(ErrorCode::OffsetOutOfRange);
-            }
-            let mut read = match read {
-                Err(ErrorCode::OffsetOutOfRange) => {
-                    let start = log.readable().map_or(0, |readable| readable.start);
-                    partition.change(|deliveries| deliveries.skip(0..start));
-                    continue;
+    ) -> Result<Option<Excerpt>, ErrorCode> {
+        let mut parts = Vec::new();
+        let mut collected = 0;
+        let mut next = partition.next_read()?;
+        while let Some((offset, bytes)) = next {
+            next = match self.take_at(partition, broker, offset, bytes).await {
+                Ok(Taken::Records(excerpt, end)) => {
+                    collected += excerpt.records.len();
+                    let excerpt = thin_out(excerpt).await;
+                    self.max_bytes = self.max_bytes.saturating_sub(excerpt.records.len());
+                    partition
+                        .log
+                        .metrics()
+                        .fetched(excerpt.records.len() as u64);
+                    parts.push(excerpt);
+                    if self.demand.records <= 0 || collected >= COLLECTED_BYTES_MAX {
+                        break;
+                    }
+                    partition.further_read(end)
                 }
-                read => read?,
+                // Records on the disk need not wait for the bucket.
+                Ok(Taken::NotYet) => {
+                    let uploaded = partition
+                        .log
+                        .only_uploaded()
+                        .filter(|it| offset < it.offsets.end);
+                    uploaded.and_then(|it| partition.further_read(it.offsets.end))
+                }
+                Ok(Taken::Missed) if parts.is_empty() => {
+                    tokio::task::yield_now().await;
+                    let is_still_available = partition
+                        .further_read(offset)
+                        .is_some_and(|(at, _)| at == offset);
+                    partition
+                        .next_read()?
+                        .filter(|(at, _)| *at != offset && !is_still_available)
+                }
+                Err(error) if parts.is_empty() => return Err(error),
+                _ => None,
             };
-            hold_back_damage(&mut read, offset)?;
-            // Only the first batch of a response may exceed its limit.
-            if read.records.is_empty() || self.demand.has_records && read.len > self.max_bytes {
-                break;
-            }
-            let delivery = match *self.turn.is_over.lock() {
-                true => break,
-                false => partition.acquire(offset, &read, &mut self.demand, broker.clock.mono()),
-            };
-            if let Some(delivery) = delivery {
-                self.max_bytes = self.max_bytes.saturating_sub(delivery.records.len());
-                return Ok(Some(delivery));
-            }
-            tokio::task::yield_now().await;
         }
-        Ok(None)
+        Ok(Excerpt::concat(parts))
+    }
+
+    async fn take_at(
+        &mut self,
+        partition: &SharePartition,
+        broker: &Broker,
+        offset: Offset,
+        bytes: usize,
+    ) -> Result<Taken, ErrorCode> {
+        let log = &partition.log;
+        let bytes = bytes.min(self.max_bytes);
+        let signal = Some(&self.turn.signal);
+        let mut read = read_one(&broker.replicas, log, offset, bytes, self.isolation, signal).await;
+        if has_bug(Bug::ShareSkipsUploads) && log.readable().is_some_and(|it| offset < it.start) {
+            read = Err(ErrorCode::OffsetOutOfRange);
+        }
+        let mut read = match read {
+            Err(ErrorCode::OffsetOutOfRange) => {
+                let start = log.readable().map_or(0, |readable| readable.start);
+                partition.change(|deliveries| deliveries.skip(0..start));
+                return Ok(Taken::Missed);
+            }
+            read => read?,
+        };
+        hold_back_damage(&mut read, offset)?;
+        if read.records.is_empty() {
+            return Ok(Taken::NotYet);
+        }
+        broker.check_rules(partition)?;
+        let is_over = self.turn.is_over.lock();
+        // Only the first batch of a response may exceed its limit.
+        if *is_over || self.demand.has_records && read.len > self.max_bytes {
+            return Ok(Taken::Enough);
+        }
+        let acquired = partition.acquire(offset, &read, &mut self.demand, broker.clock.mono());
+        Ok(acquired.map_or(Taken::Missed, |(excerpt, end)| Taken::Records(excerpt, end)))
+    }
+}
+
+async fn thin_out(excerpt: Excerpt) -> Excerpt {
+    if !excerpt.is_sparse() {
+        excerpt
+    } else if is_slow_to_read(&excerpt.records) {
+        blocking(move || excerpt.thinned()).await
+    } else {
+        excerpt.thinned()
     }
 }
 
 /// Ends a read before a batch with a wrong checksum, if another replica can repair it. Clients reject
 /// such a batch, which would complete its records for good.
-fn hold_back_damage(read: &mut PartitionRead, from: Offset) -> Result<(), ErrorCode> {
+pub(super) fn hold_back_damage(read: &mut PartitionRead, from: Offset) -> Result<(), ErrorCode> {
     if !read.partition.expects_repair() {
         return Ok(());
     }
@@ -149,8 +226,7 @@ fn hold_back_damage(read: &mut PartitionRead, from: Offset) -> Result<(), ErrorC
 /// The registrations of a waiting fetch in one partition; removed on drop.
 struct Watch<'a> {
     partition: &'a SharePartition,
-    isolation: Isolation,
-    for_appends: Ticket,
+    _for_appends: AppendWatch<'a>,
     for_releases: Ticket,
 }
 
@@ -158,8 +234,7 @@ impl<'a> Watch<'a> {
     fn new(partition: &'a SharePartition, isolation: Isolation, signal: &Arc<Signal>) -> Self {
         Self {
             partition,
-            isolation,
-            for_appends: partition.log.watch_readable(isolation, signal.clone()),
+            _for_appends: AppendWatch::new(&partition.log, isolation, signal),
             for_releases: partition.watch(signal.clone()),
         }
     }
@@ -167,9 +242,29 @@ impl<'a> Watch<'a> {
 
 impl Drop for Watch<'_> {
     fn drop(&mut self) {
-        self.partition
-            .log
-            .unwatch_readable(self.isolation, self.for_appends);
         self.partition.unwatch(self.for_releases);
+    }
+}
+
+/// Raises a signal once when more records of a log can be read; removed on drop.
+pub(super) struct AppendWatch<'a> {
+    log: &'a Partition,
+    isolation: Isolation,
+    ticket: Ticket,
+}
+
+impl<'a> AppendWatch<'a> {
+    pub fn new(log: &'a Partition, isolation: Isolation, signal: &Arc<Signal>) -> Self {
+        Self {
+            log,
+            isolation,
+            ticket: log.watch_readable(isolation, signal.clone()),
+        }
+    }
+}
+
+impl Drop for AppendWatch<'_> {
+    fn drop(&mut self) {
+        self.log.unwatch_readable(self.isolation, self.ticket);
     }
 }

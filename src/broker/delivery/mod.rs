@@ -16,12 +16,18 @@ pub mod acknowledgements;
 mod dead_letters;
 pub mod deliveries;
 pub mod demand;
+mod excerpt;
 pub mod fetch;
+mod labels;
 pub mod letters;
 mod losses;
+mod order;
 pub mod owner;
 pub mod partition;
 mod rewind;
+mod runs;
+mod scan;
+mod schedule;
 pub mod sessions;
 pub mod state;
 mod task;
@@ -38,13 +44,17 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use self::deliveries::Deliveries;
+use self::deliveries::admission::{Now, Rules};
 use self::partition::SharePartition;
+use self::schedule::Budget;
 use self::sessions::{MemberKey, Members, Sessions};
 use crate::Broker;
 use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
-use klamm_base::config::{BrokerConfig, ShareGroupConfig};
+use klamm_base::config::def::share::DeliveryOrder;
+use klamm_base::config::{BrokerConfig, ShareGroupConfig, TopicConfig};
 use klamm_base::ids::TopicId;
+use klamm_base::memory::Share;
 use klamm_base::metrics::share::SharePartitionGauges;
 use klamm_base::tasks::spawn_vital;
 use klamm_base::time::Mono;
@@ -52,11 +62,15 @@ use klamm_coordinator::shards::Shards;
 use klamm_coordinator::share_state::record::ShareKey;
 use klamm_coordinator::share_state::shard::ShareShard;
 
+/// What a schedule may use when the memory for all of them is taken.
+const SCHEDULE_BYTES_MIN: usize = 64 << 10;
+
 pub struct Shares {
     /// The share coordinator of this broker.
     pub coordinator: Shards<ShareShard>,
     pub sessions: Mutex<Sessions>,
     partitions: Mutex<BTreeMap<ShareKey, Arc<SharePartition>>>,
+    schedules: Arc<Budget>,
     is_stopping: AtomicBool,
 }
 
@@ -66,6 +80,7 @@ impl Shares {
             coordinator: Shards::new(config.share.state_topic_num_partitions, clock),
             sessions: Mutex::default(),
             partitions: Mutex::default(),
+            schedules: Budget::new(SCHEDULE_BYTES_MIN, Share::Schedules.bytes() as usize),
             is_stopping: AtomicBool::new(false),
         }
     }
@@ -137,7 +152,34 @@ impl Shares {
     }
 }
 
+fn rules_of(group: &ShareGroupConfig, topic: &TopicConfig) -> Rules {
+    Rules {
+        by_key: group.order == DeliveryOrder::Key,
+        by_time: topic.delivery_delay_max_ms > 0,
+    }
+}
+
 impl Broker {
+    fn delivery_now(&self) -> Now {
+        Now {
+            mono: self.clock.mono(),
+            time: self.delivery_time(),
+        }
+    }
+
+    /// Closes a partition whose rules have changed. Call it after a read: its records may be newer than the change.
+    fn check_rules(&self, partition: &SharePartition) -> Result<(), ErrorCode> {
+        let group = self
+            .effective
+            .share_group(&self.metadata.image(), &partition.key.group);
+        let topic = self.replicas.topic_by_id(partition.key.topic_id);
+        if topic.is_some_and(|it| rules_of(&group, &it.config()) == partition.rules) {
+            return Ok(());
+        }
+        partition.close(ErrorCode::NotLeaderOrFollower);
+        Err(ErrorCode::NotLeaderOrFollower)
+    }
+
     /// A partition that this broker leads. Begins to load its state if necessary.
     pub fn share_partition(
         self: &Arc<Self>,
@@ -150,9 +192,13 @@ impl Broker {
             .ok_or(ErrorCode::UnknownTopicId)?;
         let log = topic.partition_or_error(key.partition)?;
         let led_since = log.led_since()?;
+        let rules = rules_of(config, &topic.config());
         let mut partitions = self.shares.partitions.lock();
         if let Some(known) = partitions.get(&key) {
-            if known.led_since == led_since && known.use_with(config, self.clock.mono()) {
+            if known.led_since == led_since
+                && known.rules == rules
+                && known.use_with(config, self.clock.mono())
+            {
                 return Ok(known.clone());
             }
             known.close(ErrorCode::NotLeaderOrFollower);
@@ -161,6 +207,7 @@ impl Broker {
             key.clone(),
             log,
             led_since,
+            rules,
             self.clock.mono(),
         ));
         partitions.insert(key, partition.clone());

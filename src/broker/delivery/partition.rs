@@ -4,12 +4,13 @@ use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::MutexGuard;
 use tokio::sync::{Notify, watch};
 
+use super::deliveries::admission::{Rules, Scan};
 use super::deliveries::{Deliveries, GivenUp};
 use super::demand::Demand;
+use super::excerpt::Excerpt;
 use klamm_base::ErrorCode;
 use klamm_base::config::ShareGroupConfig;
 use klamm_base::ids::{LeaderEpoch, Offset};
@@ -18,8 +19,7 @@ use klamm_base::tasks::DiskMutex;
 use klamm_base::time::Mono;
 use klamm_coordinator::share_state::record::ShareKey;
 use klamm_protocol::record::batches::batches;
-use klamm_protocol::share::AcquiredRecords;
-use klamm_protocol::share_state::StateBatch;
+use klamm_protocol::share_state::PartitionState;
 use klamm_replica::aborted::Aborted;
 use klamm_replica::partition::{Partition, PartitionRead};
 use klamm_replica::waiters::{OffsetWaiters, Signal, Signals, Ticket};
@@ -31,12 +31,16 @@ pub struct SharePartition {
     pub key: ShareKey,
     pub log: Arc<Partition>,
     pub led_since: LeaderEpoch,
+    /// When they change, the state is loaded again.
+    pub(super) rules: Rules,
     inner: DiskMutex<Inner>,
     /// The number of writes that the share coordinator has committed, and why there will be no more.
     stored: watch::Sender<(u64, Option<ErrorCode>)>,
     /// Wakes the task for changes and earlier deadlines.
     pub(super) work: Notify,
     pub(super) dead_letters: Notify,
+    /// By their `Scan`.
+    scans: [Notify; 2],
 }
 
 #[derive(Default)]
@@ -56,18 +60,9 @@ struct Inner {
 
 /// What the task has to do next.
 pub(super) enum Work {
-    Write {
-        start_offset: Offset,
-        batches: Vec<StateBatch>,
-    },
+    Write(PartitionState),
     SleepUntil(Mono),
     End,
-}
-
-/// Whole batches, and the records in them that a member has acquired.
-pub struct Delivery {
-    pub records: Bytes,
-    pub acquired: Vec<AcquiredRecords>,
 }
 
 impl SharePartition {
@@ -75,12 +70,14 @@ impl SharePartition {
         key: ShareKey,
         log: Arc<Partition>,
         led_since: LeaderEpoch,
+        rules: Rules,
         now: Mono,
     ) -> Self {
         Self {
             key,
             log,
             led_since,
+            rules,
             inner: DiskMutex::new(Inner {
                 last_used: now,
                 read_bytes: 1 << 20,
@@ -89,6 +86,7 @@ impl SharePartition {
             stored: watch::Sender::new((0, None)),
             work: Notify::new(),
             dead_letters: Notify::new(),
+            scans: Default::default(),
         }
     }
 
@@ -138,9 +136,16 @@ impl SharePartition {
         let Inner { writes, alarm, .. } = *inner;
         let deliveries = inner.deliveries.as_mut()?;
         let next_offset = |it: &Deliveries| it.next_offset().unwrap_or(Offset::MAX);
-        let before = next_offset(deliveries);
+        let offset_before = next_offset(deliveries);
+        let available_before = deliveries.available();
         let result = change(deliveries);
+        deliveries.admit();
         deliveries.assert_invariants();
+        for scan in [Scan::Ahead, Scan::Refill] {
+            if deliveries.next_scan(scan).is_some() {
+                self.scans[scan as usize].notify_one();
+            }
+        }
         let has_changes = deliveries.has_changes();
         if has_changes || deliveries.next_deadline().is_some_and(|at| at < alarm) {
             self.work.notify_one();
@@ -148,7 +153,7 @@ impl SharePartition {
         if has_changes && deliveries.archiving().next().is_some() {
             self.dead_letters.notify_one();
         }
-        if next_offset(deliveries) < before {
+        if next_offset(deliveries) < offset_before || deliveries.available() > available_before {
             wake_fetches(inner);
         }
         Some((result, writes + u64::from(has_changes)))
@@ -161,6 +166,30 @@ impl SharePartition {
             .iter()
             .flat_map(Deliveries::archiving)
             .collect()
+    }
+
+    pub(super) fn has_admission(&self) -> bool {
+        self.inner
+            .lock()
+            .deliveries
+            .as_ref()
+            .is_some_and(Deliveries::has_admission)
+    }
+
+    /// Waits until a scan is needed, and returns where it must read.
+    pub(super) async fn next_scan(&self, scan: Scan) -> Offset {
+        loop {
+            if let Some(offset) = self
+                .inner
+                .lock()
+                .deliveries
+                .as_ref()
+                .and_then(|it| it.next_scan(scan))
+            {
+                return offset;
+            }
+            self.scans[scan as usize].notified().await;
+        }
     }
 
     pub async fn wait_stored(&self, write: u64) -> Result<(), ErrorCode> {
@@ -181,27 +210,26 @@ impl SharePartition {
         let Some(deliveries) = &mut inner.deliveries else {
             return Work::End;
         };
-        if deliveries.has_changes() || inner.confirmed_by > inner.writes {
-            inner.writes += 1;
-            return Work::Write {
-                start_offset: deliveries.start(),
-                batches: deliveries.take_changes(),
-            };
+        let is_idle = inner.fetches.is_empty() && now >= inner.last_used + idle;
+        // A schedule may wait for days. A write finds out whether its group was deleted or reset.
+        let is_in_doubt = is_idle && deliveries.first_scheduled().is_some();
+        if is_in_doubt {
+            inner.last_used = now;
         }
-        let deadline = deliveries.next_deadline();
-        if deadline.is_none()
-            && deliveries.archiving().next().is_none()
-            && inner.fetches.is_empty()
-            && now >= inner.last_used + idle
-        {
+        if deliveries.has_changes() || inner.confirmed_by > inner.writes || is_in_doubt {
+            inner.writes += 1;
+            return Work::Write(deliveries.take_changes());
+        }
+        if is_idle && deliveries.is_at_rest() {
             inner.deliveries = None;
             return Work::End;
         }
-        inner.alarm = deadline.unwrap_or(now + idle);
+        inner.alarm = deliveries.next_deadline().unwrap_or(now + idle);
         Work::SleepUntil(inner.alarm)
     }
 
     pub(super) fn written(&self) {
+        self.change(Deliveries::written);
         let inner = self.inner.lock();
         self.stored.send_modify(|(count, _)| *count += 1);
         if inner.confirmed_by == inner.writes {
@@ -209,7 +237,7 @@ impl SharePartition {
         }
     }
 
-    /// Raises the signal once when earlier records can be delivered than now, or the partition is closed.
+    /// Raises the signal once when other records can be delivered than now, or the partition is closed.
     pub(super) fn watch(&self, signal: Arc<Signal>) -> Ticket {
         self.inner.lock().fetches.add(0, signal)
     }
@@ -234,15 +262,28 @@ impl SharePartition {
             .map(|offset| (offset, inner.read_bytes)))
     }
 
-    /// Acquires records of a read that began at `from`. Looks only at the headers of batches.
+    /// Like `next_read`, for a fetch that collects scattered records.
+    pub(super) fn further_read(&self, from: Offset) -> Option<(Offset, usize)> {
+        let offset = self
+            .inner
+            .lock()
+            .deliveries
+            .as_ref()?
+            .next_available(from)?;
+        Some((offset, *READ_BYTES.start()))
+    }
+
+    /// Acquires records of a read that began at `from`, and also returns the offset after their last batch.
+    /// Looks only at the headers of batches.
     pub(super) fn acquire(
         &self,
         from: Offset,
         read: &PartitionRead,
         demand: &mut Demand,
         now: Mono,
-    ) -> Option<Delivery> {
+    ) -> Option<(Excerpt, Offset)> {
         let (mut acquired, mut bytes) = (Vec::new(), None::<Range<usize>>);
+        let mut end_offset = from;
         let aborted = Aborted::new(&read.aborted);
         self.change(|deliveries| {
             let (mut walk, mut next) = (batches(&read.records), from);
@@ -258,14 +299,14 @@ impl SharePartition {
                 } else if deliveries.acquire(offsets, demand, now, &mut acquired) {
                     let end = walk.position();
                     bytes.get_or_insert(end - batch.bytes().len()..end).end = end;
+                    end_offset = next;
                 }
             }
         });
         let records = read.records.slice(bytes?);
         self.inner.lock().read_bytes =
             (2 * records.len()).clamp(*READ_BYTES.start(), *READ_BYTES.end());
-        self.log.metrics().fetched(records.len() as u64);
-        Some(Delivery { records, acquired })
+        Some((Excerpt { records, acquired }, end_offset))
     }
 
     pub(super) fn gauges(&self) -> Option<SharePartitionGauges> {
@@ -275,7 +316,7 @@ impl SharePartition {
         Some(SharePartitionGauges {
             group: self.key.group.as_str().into(),
             topic: self.log.name().topic.clone(),
-            incomplete: deliveries.incomplete(),
+            in_flight: deliveries.in_flight(),
             archiving: deliveries
                 .archiving()
                 .map(|it| it.offsets.end - it.offsets.start)

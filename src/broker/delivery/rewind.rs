@@ -7,6 +7,7 @@
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_coordinator::share_state::batches::below;
+use klamm_coordinator::share_state::queue;
 use klamm_protocol::share_state::PartitionState;
 
 /// Truncates a stored state to the records that the log still has. `epochs` are the leader epochs of
@@ -25,6 +26,9 @@ pub fn rewind(
     }
     state.start_offset = state.start_offset.min(valid_end);
     state.batches = below(valid_end, &state.batches);
+    if let Some(queue) = &mut state.queue {
+        queue::truncate(queue, valid_end);
+    }
     Some(valid_end)
 }
 

@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
+use uuid::Uuid;
 
-use super::dead_letters;
 use super::deliveries::Deliveries;
-use super::losses::{forget_lost_records, read_or_begin_again};
+use super::deliveries::admission::Scan;
+use super::losses::{forget_lost_records, read_or_begin_again, report_lost_scheduled};
 use super::partition::{SharePartition, Work};
+use super::{dead_letters, scan};
 use crate::Broker;
 use crate::bucket::{SEARCH_TIMEOUT, Search};
 use klamm_base::ErrorCode;
@@ -41,6 +43,8 @@ pub async fn run(
             Ok(epochs) => tokio::select! {
                 result = store_changes(&broker, &partition, epochs) => result,
                 () = dead_letters::send_all(&broker, &partition) => Ok(()),
+                result = scan::run(&broker, &partition, Scan::Ahead) => result,
+                result = scan::run(&broker, &partition, Scan::Refill) => result,
             },
             Err(error) => {
                 tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
@@ -130,12 +134,18 @@ async fn load(
         }
         start => start,
     };
-    partition.loaded(Deliveries::load(
-        config,
-        start,
-        &stored.batches,
-        broker.clock.mono(),
-    ));
+    let now = broker.delivery_now();
+    let mut deliveries = Deliveries::load(config, start, &stored.batches, now.mono);
+    let version = Uuid::new_v4().as_u128() as i64;
+    let budget = broker.shares.schedules.clone();
+    deliveries.apply_rules(
+        partition.rules,
+        *stored.queue.unwrap_or_default(),
+        version,
+        budget,
+        now,
+    );
+    partition.loaded(deliveries);
     Ok(PartitionState {
         state_epoch: stored.state_epoch,
         lost_from,
@@ -181,22 +191,22 @@ async fn store_changes(
     mut epochs: PartitionState,
 ) -> Result<(), ErrorCode> {
     while partition.log.led_since() == Ok(partition.led_since) {
+        if partition.has_admission() {
+            review(broker, partition);
+        }
         match partition.next_work(broker.clock.mono(), IDLE) {
-            Work::Write {
-                start_offset,
-                batches,
-            } => {
+            Work::Write(changes) => {
                 let log_epoch = partition.log.with_log(|log| log.latest_epoch()).flatten();
                 // Checked after the epoch was read, which must not be that of another leader.
                 if partition.log.led_since() != Ok(partition.led_since) {
                     break;
                 }
                 let asked = PartitionState {
-                    start_offset,
-                    batches,
+                    state_epoch: epochs.state_epoch,
+                    leader_epoch: epochs.leader_epoch,
                     log_epoch: log_epoch.max(Some(partition.led_since)),
                     lost_from: epochs.lost_from.take(),
-                    ..epochs
+                    ..changes
                 };
                 broker
                     .ask_share_coordinator::<WRITE>(&partition.key, asked)
@@ -214,4 +224,13 @@ async fn store_changes(
         }
     }
     Ok(())
+}
+
+fn review(broker: &Broker, partition: &SharePartition) {
+    let log_start = partition.log.readable().map_or(0, |it| it.start);
+    let now = broker.delivery_now();
+    if let Some((lost @ 1.., _)) = partition.change(|deliveries| deliveries.review(now, log_start))
+    {
+        report_lost_scheduled(broker, partition, lost);
+    }
 }

@@ -30,15 +30,11 @@ pub fn event_of(finding: &Finding) -> Option<Event> {
     if finding.kind != Kind::DeletedUnread {
         return None;
     }
-    let message = format!(
-        "The group has lost {} to a deletion.",
-        plural(finding.count, "unread record")
-    );
-    let mut event =
-        Event::new(events::Kind::DeletedUnread, message).group(finding.group.as_deref()?);
-    event.topics.add(finding.topic.as_deref()?, None);
-    event.records = Some(finding.count);
-    Some(event)
+    Some(Event::deleted_unread(
+        finding.group.as_deref()?,
+        finding.topic.as_deref()?,
+        finding.count,
+    ))
 }
 
 /// The losses in these events, which begin with the newest. An event has only the first part of a loss.

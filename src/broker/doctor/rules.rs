@@ -115,10 +115,15 @@ impl<'a> Backlog<'a> {
             0 => String::new(),
             others => format!(", and in {}", plural(others, "other partition")),
         };
+        let offset = track
+            .queue
+            .as_ref()
+            .and_then(|it| it.blocking_offset)
+            .unwrap_or(track.next);
         let cause = format!(
             "The group has been stuck for {} at offset {} of partition {}{others}, with {}.",
             duration(time.as_millis() as i64),
-            track.next,
+            offset,
             track.partition,
             self.unread()
         );
@@ -126,7 +131,7 @@ impl<'a> Backlog<'a> {
             "A consumer may fail at that record, hang, or commit rarely or never: check its log. `klamm consume {} --partition {} --offset {} --max-messages 1` shows the record.",
             argument(&self.topic.name, "TOPIC"),
             track.partition,
-            track.next
+            offset
         );
         Some(Finding::new(Kind::Stuck, cause, advice).count(self.records))
     }

@@ -56,8 +56,10 @@ impl Broker {
         let mut answers = Box::pin(asking.buffer_unordered(AT_ONCE).take_until(sleep(PATIENCE)));
         while let Some((at, state)) = answers.next().await {
             if let Ok(state) = state {
-                positions[at].offset = Some(state.start_offset);
-                positions[at].completed = state.complete_count.max(0);
+                let (offset, completed) = state.position();
+                positions[at].offset = Some(offset);
+                positions[at].completed = completed;
+                positions[at].queue = state.queue_summary;
             }
         }
     }

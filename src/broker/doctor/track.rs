@@ -12,6 +12,7 @@ use klamm_base::metrics::groups::{CommittedOffset, GroupGauges, GroupState, Topi
 use klamm_base::time::Mono;
 use klamm_coordinator::group::facts::{GroupFacts, Position, Readers, TopicPositions};
 use klamm_protocol::doctor::{LogFacts, NextRecord};
+use klamm_protocol::share_state::QueueSummary;
 
 /// A member may have read deleted records, and commits them within this time.
 const COMMIT_TIME: Duration = Duration::from_secs(6);
@@ -77,6 +78,7 @@ pub struct Track {
     /// The time that it took to the previous goal.
     last_delay: Duration,
 
+    pub queue: Option<Box<QueueSummary>>,
     pub lag: Option<i64>,
     pub age: Age,
     /// The next record is in or after an open transaction.
@@ -145,6 +147,11 @@ impl TrackedGroup {
         let topics = self.topics.iter().map(|topic| TopicOffsets {
             topic: topic.name.clone(),
             partitions: topic.tracks.iter().map(committed).collect(),
+            held: topic
+                .tracks
+                .iter()
+                .filter_map(|it| Some((it.partition, it.queue.as_ref()?.held())))
+                .collect(),
         });
         GroupGauges {
             group: self.id.clone(),
@@ -201,6 +208,7 @@ impl TrackedTopic {
         self.retention_ms = Some(log.retention_ms).filter(|ms| *ms >= 0);
         let is_outdated = track.locate(log, found);
         track.measure(log, now);
+        track.add_due_records(now.wall_ms);
         let patience = if has_members {
             COMMIT_TIME
         } else {
@@ -232,6 +240,7 @@ impl Track {
             waits_since: None,
             goal: None,
             last_delay: Duration::ZERO,
+            queue: position.queue.clone(),
             lag: None,
             age: Age::Unknown,
             is_held: false,
@@ -248,6 +257,7 @@ impl Track {
     /// If the group has advanced, returns for how long records had waited.
     fn move_to(&mut self, position: &Position, now: Mono) -> Option<Duration> {
         self.has_position = position.offset.is_some();
+        self.queue.clone_from(&position.queue);
         self.lag = None;
         self.age = Age::Unknown;
         let new = (position.offset?, position.completed);
@@ -327,6 +337,19 @@ impl Track {
             self.last_delay = now.mono.since(since);
         }
         self.goal.get_or_insert((end, now.mono));
+    }
+
+    /// A scheduled record is unread from its time on, and its age counts from then.
+    fn add_due_records(&mut self, now: TimestampMs) {
+        let Some(queue) = self.queue.as_ref().filter(|it| it.due > 0) else {
+            return;
+        };
+        let late_ms = queue
+            .due_since
+            .map_or(0, |time| now.saturating_sub(time).max(0));
+        self.lag = self.lag.map(|lag| lag.saturating_add(queue.due));
+        self.age = self.age.oldest(Age::Exactly(late_ms));
+        self.last_delay = self.last_delay.max(Duration::from_millis(late_ms as u64));
     }
 
     fn age_in(&self, log: &LogFacts, now: TimestampMs) -> Age {

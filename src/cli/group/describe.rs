@@ -294,7 +294,11 @@ fn offsets_table(rows: &[Row]) -> String {
         // Scripts find the other columns by their positions.
         Some(">LAG-SECONDS"),
     ];
-    let headings: Vec<&str> = headings.into_iter().flatten().collect();
+    let mut headings: Vec<&str> = headings.into_iter().flatten().collect();
+    let shows_held = rows.iter().any(|row| row.progress.held.is_some());
+    if shows_held {
+        headings.extend([">SCHEDULED", ">WAITING-FOR-KEY", ">BLOCKING-OFFSET"]);
+    }
     let mut table = Table::new(&headings);
     for Row { progress: row, age } in rows {
         let before = [
@@ -311,7 +315,13 @@ fn offsets_table(rows: &[Row]) -> String {
             age.cell(),
         ];
         let start = shows_start.then(|| or_dash(row.log_start_offset));
-        table.row(before.into_iter().chain(start).chain(after));
+        let held = [
+            row.held.map(|it| it.scheduled),
+            row.held.map(|it| it.waiting_for_key),
+            row.held.and_then(|it| it.blocking_offset),
+        ];
+        let held = held.into_iter().filter(|_| shows_held).map(or_dash);
+        table.row(before.into_iter().chain(start).chain(after).chain(held));
     }
     table.render()
 }

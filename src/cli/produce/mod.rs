@@ -26,11 +26,12 @@ use super::output::{Format, note};
 use super::runtime;
 use crate::when;
 use klamm_base::ErrorCode;
+use klamm_base::config::topic::DELIVERY_DELAY_MAX;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::time::Clock;
 use klamm_base::units;
 use klamm_client::input::feeder::Feeder;
-use klamm_client::input::template::{InputForm, Template, header};
+use klamm_client::input::template::{DeliveryTime, InputForm, Template, header};
 use klamm_client::producer::{Acks, Deliveries, Delivery, ProducerOptions};
 use klamm_client::records::escapes::separator;
 use klamm_client::words::plural;
@@ -44,6 +45,7 @@ use klamm_protocol::record::compression::{Codec, Compression};
   echo 'hello' | klamm produce orders
   klamm produce orders -K : < keys-and-values.txt               # key:value
   klamm produce orders access.log --compression zstd --rate 1000
+  echo 'hello' | klamm produce reminders --deliver-in 30m       # for share groups
   klamm produce images photo.jpg --input whole --key photo -H type=image/jpeg
   klamm produce orders orders.jsonl --encode                    # JSON, with the schema of orders-value
   klamm produce orders -K : --encode=key,value --value-schema order.avsc
@@ -83,6 +85,12 @@ pub struct ProduceArgs {
     /// Timestamp of all records (default time zone: UTC) [default: now]
     #[arg(long, value_name = "TIME", value_parser = when::moment)]
     timestamp: Option<TimestampMs>,
+    /// Share groups get each record after this delay, such as 30m. The topic needs delivery.delay.max.ms
+    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
+    deliver_in: Option<Duration>,
+    /// Share groups get the records at this time (default time zone: UTC)
+    #[arg(long, value_name = "TIME", conflicts_with = "deliver_in", value_parser = when::moment)]
+    deliver_at: Option<TimestampMs>,
     /// Compression of the batches
     #[arg(long, short = 'z', value_enum, value_name = "CODEC", default_value_t = CodecName::None)]
     compression: CodecName,
@@ -191,6 +199,9 @@ impl ProduceArgs {
                 self.topic
             )));
         }
+        if self.delivery().is_some() {
+            runtime::unless_interrupted(self.check_delays(&client)).await?;
+        }
         let is_json = self.input == FormName::Json;
         let schemas = self.schemas.open(&self.connect, &self.topic, is_json);
         let (encoder, lookup) = runtime::unless_interrupted(schemas).await?;
@@ -247,6 +258,36 @@ impl ProduceArgs {
             }) => Err(missing_target(client, &self.topic).await?),
             opened => Ok(opened?),
         }
+    }
+
+    fn delivery(&self) -> Option<DeliveryTime> {
+        self.deliver_in
+            .map(DeliveryTime::In)
+            .or(self.deliver_at.map(DeliveryTime::At))
+    }
+
+    /// A topic without delays accepts the header, and delivers its record at once.
+    async fn check_delays(&self, client: &Client) -> Result {
+        let topic = &*self.topic;
+        let mut described = client
+            .describe_keys(&[topic], Some(&[DELIVERY_DELAY_MAX]))
+            .await?;
+        // A producer needs no right to describe configs.
+        let Some(Ok(configs)) = described.remove(topic) else {
+            note(format!(
+                "warning: cannot check that topic {topic} has {DELIVERY_DELAY_MAX}; without it, the records are delivered at once"
+            ));
+            return Ok(());
+        };
+        if configs
+            .iter()
+            .any(|it| it.name == DELIVERY_DELAY_MAX && it.value.as_deref() != Some("0"))
+        {
+            return Ok(());
+        }
+        Err(CliError::failed(format!(
+            "topic {topic} delivers all records at once; allow delays with `klamm topic alter {topic} --config {DELIVERY_DELAY_MAX}=1d`"
+        )))
     }
 
     fn finish(&self, tally: Tally, fed: Result, interrupted: bool) -> Result {
@@ -315,6 +356,7 @@ impl ProduceArgs {
             delimiter: self.delimiter.clone(),
             key: self.key.clone().map(Bytes::from),
             headers: self.header.clone(),
+            delivery: self.delivery(),
             partition: self.partition,
             timestamp: self.timestamp,
             null_marker: self.null_marker.clone(),

@@ -8,7 +8,7 @@ use crate::bounds::Bounds;
 use crate::group::describe::GroupMember;
 use crate::group::offsets::CommittedOffset;
 use klamm_base::ids::{Offset, TopicPartition};
-use klamm_base::lag::lag;
+use klamm_base::lag::{HeldRecords, lag};
 
 /// A partition with a committed offset or an assigned member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -23,6 +23,9 @@ pub struct Progress {
     pub log_end_offset: Option<Offset>,
     /// Records that the group can still read; null without a committed offset or known log offsets.
     pub lag: Option<i64>,
+    /// Only in a share group with order by key or delivery times.
+    #[serde(flatten)]
+    pub held: Option<HeldRecords>,
     pub consumer_id: Option<String>,
     pub host: Option<String>,
     pub client_id: Option<String>,
@@ -58,6 +61,7 @@ pub fn progress(
                 lag: current_offset
                     .zip(log)
                     .map(|(current, log)| lag(current, log.earliest, log.latest)),
+                held: None,
                 consumer_id: owner.map(|member| member.member_id.clone()),
                 host: owner.map(|member| member.host.clone()),
                 client_id: owner.map(|member| member.client_id.clone()),

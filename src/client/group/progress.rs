@@ -1,9 +1,8 @@
 //! Collects the offsets from which the lag of a group is computed.
 
-use std::collections::BTreeMap;
-
 use super::describe::GroupDescription;
 use super::lag::{Progress, partitions, progress};
+use super::share_offsets::ShareOffsets;
 use crate::bounds::known_bounds;
 use crate::cluster::Client;
 use klamm_base::ids::TopicPartition;
@@ -15,17 +14,20 @@ impl Client {
         &self,
         group: &GroupDescription,
     ) -> Result<Vec<Progress>, ClientError> {
-        let (committed, lags) = if group.is_share() {
-            let offsets = self.share_offsets(&group.group).await?;
-            (offsets.starts, offsets.lags)
+        let mut share = ShareOffsets::default();
+        let committed = if group.is_share() {
+            share = self.share_offsets(&group.group).await?;
+            share.starts
         } else {
-            (self.committed_offsets(&group.group).await?, BTreeMap::new())
+            self.committed_offsets(&group.group).await?
         };
         let bounds = known_bounds(self, partitions(&group.members, &committed)).await?;
         let mut rows = progress(&group.members, &committed, &bounds);
         // A share group may have completed records after its offset.
         for row in &mut rows {
-            if let Some(lag) = lags.get(&TopicPartition::new(&*row.topic, row.partition)) {
+            let partition = TopicPartition::new(&*row.topic, row.partition);
+            row.held = share.held.remove(&partition);
+            if let Some(lag) = share.lags.get(&partition) {
                 row.lag = row.lag.min(Some(*lag));
             }
         }

@@ -19,6 +19,7 @@ use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::lag::HeldRecords;
 use klamm_network::connection::ClientError;
 use klamm_protocol::share::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, WantedOffsets,
@@ -31,6 +32,8 @@ pub struct ShareOffsets {
     pub starts: BTreeMap<TopicPartition, CommittedOffset>,
     /// The number of records that are not complete, if it is known.
     pub lags: BTreeMap<TopicPartition, i64>,
+    /// Of the partitions with order by key or delivery times.
+    pub held: BTreeMap<TopicPartition, HeldRecords>,
 }
 
 impl Client {
@@ -60,6 +63,9 @@ impl Client {
                 offsets
                     .lags
                     .extend((row.lag >= 0).then(|| (partition.clone(), row.lag)));
+                if let Some(queue) = &row.queue {
+                    offsets.held.insert(partition.clone(), queue.held());
+                }
                 offsets.starts.insert(
                     partition,
                     CommittedOffset {

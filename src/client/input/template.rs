@@ -1,10 +1,13 @@
 //! Converts pieces of input to records. Pure.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::object::Object;
 use crate::producer::accumulator::NewRecord;
 use klamm_base::ids::TimestampMs;
+use klamm_protocol::record::delivery_time;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InputForm {
@@ -27,12 +30,21 @@ pub struct Template {
     /// Key of all records.
     pub key: Option<Bytes>,
     pub headers: Vec<(Bytes, Option<Bytes>)>,
+    pub delivery: Option<DeliveryTime>,
     pub partition: Option<i32>,
     /// Timestamp of all records; the current time if absent.
     pub timestamp: Option<TimestampMs>,
     /// Text that means null, for a value or a key.
     pub null_marker: Option<String>,
     pub keep_partition: bool,
+}
+
+/// When share groups deliver the records.
+#[derive(Clone, Copy, Debug)]
+pub enum DeliveryTime {
+    At(TimestampMs),
+    /// Counted for each record from the time at which it is read.
+    In(Duration),
 }
 
 impl Template {
@@ -60,7 +72,18 @@ impl Template {
         if let Some(key) = &self.key {
             object.replace_key(key.clone());
         }
-        object.record.headers.extend(self.headers.iter().cloned());
+        object.record.headers.extend(self.headers_at(now));
+    }
+
+    fn headers_at(&self, now: TimestampMs) -> impl Iterator<Item = (Bytes, Option<Bytes>)> {
+        let time = self.delivery.map(|delivery| match delivery {
+            DeliveryTime::At(time) => time,
+            DeliveryTime::In(delay) => {
+                now.saturating_add(delay.as_millis().try_into().unwrap_or(i64::MAX))
+            }
+        });
+        let header = time.map(|time| (delivery_time::HEADER.into(), Some(time.to_string().into())));
+        self.headers.iter().cloned().chain(header)
     }
 
     /// The record for a line or a whole input. `None` for an empty line in keyed input.
@@ -69,9 +92,8 @@ impl Template {
         input: Bytes,
         now: TimestampMs,
     ) -> Result<Option<NewRecord>, String> {
-        let stamp = self.timestamp.unwrap_or(now);
         if self.form == InputForm::Whole {
-            return Ok(Some(self.with(self.key.clone(), Some(input), stamp)));
+            return Ok(Some(self.with(self.key.clone(), Some(input), now)));
         }
         let (key, value) = match &self.key_separator {
             None => (self.key.clone(), input),
@@ -90,15 +112,15 @@ impl Template {
                 .is_none_or(|marker| bytes != marker.as_bytes())
         };
         let (key, value) = (key.filter(not_null), Some(value).filter(not_null));
-        Ok(Some(self.with(key, value, stamp)))
+        Ok(Some(self.with(key, value, now)))
     }
 
-    fn with(&self, key: Option<Bytes>, value: Option<Bytes>, timestamp: TimestampMs) -> NewRecord {
+    fn with(&self, key: Option<Bytes>, value: Option<Bytes>, now: TimestampMs) -> NewRecord {
         NewRecord {
-            timestamp,
+            timestamp: self.timestamp.unwrap_or(now),
             key,
             value,
-            headers: self.headers.clone(),
+            headers: self.headers_at(now).collect(),
         }
     }
 }
@@ -139,6 +161,7 @@ mod tests {
             delimiter: None,
             key: None,
             headers: Vec::new(),
+            delivery: None,
             partition: None,
             timestamp: None,
             null_marker: None,

@@ -18,6 +18,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
+use crate::config_levels::check_level;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
 use crate::partitions::elr::{clear_elrs, has_isr};
 use crate::topics::coordinator_topics;
@@ -221,6 +222,7 @@ impl Controller {
             }
         }
         check_exists(draft, kind, name)?;
+        check_level(draft, changes.iter().map(|it| &*it.name))?;
         if kind == ResourceType::Topic {
             coordinator_topics::check_changes(name, &changes, &self.config.http)?;
             if changes.iter().any(|change| is_copied(&change.name)) {

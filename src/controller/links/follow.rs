@@ -9,6 +9,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Records, changed_meanwhile, invalid, same_link};
+use crate::config_levels::check_level;
 use crate::decision::MAX_RECORDS_PER_USER_OP;
 use crate::topics::create_topics::{NewNames, check_name};
 use crate::{Controller, overrides};
@@ -235,6 +236,7 @@ impl Controller {
             .map(|(key, value)| (&**key, Some(&**value)))
             .collect();
         let changes = alter::replace(Resource::Topic, &self.settings, &current, &values)?;
+        check_level(draft, changes.iter().map(|it| &*it.name))?;
         self.check_uploads(draft, &topic.name, &changes)?;
         let records = changes.into_iter().map(|change| MetadataRecord::Config {
             resource: resource.clone(),

@@ -20,6 +20,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::coordinator_topics;
 use super::replica_placement;
 use crate::balance_notes::note_assignment;
+use crate::config_levels::check_level;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
 use crate::partitions::leader_and_isr::default_dir;
 use crate::partitions::manual_assignment::{check_manual_assignment, check_uncordoned};
@@ -107,6 +108,7 @@ impl Controller {
             .map(|c| (&*c.name, c.value.as_deref()))
             .collect();
         let mut configs = alter::new_topic(&self.settings, &asked)?;
+        check_level(draft, configs.keys().map(String::as_str))?;
         coordinator_topics::complete(&topic.name.0, &mut configs)?;
         let assignments = self.assign(draft, topic)?;
         let replicas = assignments.first().map_or(0, |p| p.replicas.len());

@@ -8,6 +8,7 @@ use klamm_base::findings::Finding;
 use klamm_base::ids::{Offset, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::groups::GroupState;
+use klamm_protocol::share_state::QueueSummary;
 
 #[derive(Clone, Debug)]
 pub struct Inquiry {
@@ -59,11 +60,13 @@ pub struct TopicPositions {
     pub positions: Vec<Position>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Position {
     pub partition: i32,
     /// `None` until the share coordinator has answered.
     pub offset: Option<Offset>,
     /// Later records that a share group has completed.
     pub completed: i32,
+    /// Of a share group with order by key or delivery times.
+    pub queue: Option<Box<QueueSummary>>,
 }

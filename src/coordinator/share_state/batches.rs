@@ -28,7 +28,8 @@ pub fn combine<'a>(
             edges.extend([(first, progress, 1), (end, progress, -1)]);
         }
     }
-    edges.sort_unstable();
+    // The stable sort profits from the stored batches, which are in order.
+    edges.sort();
     let mut open = BTreeMap::new();
     let mut combined: Vec<StateBatch> = Vec::new();
     for (&(offset, progress, change), &(next, ..)) in edges.iter().zip(edges.iter().skip(1)) {

@@ -3,6 +3,7 @@
 //! partition reads the state once and then sends its changes.
 
 pub mod batches;
+pub mod queue;
 pub mod record;
 pub mod shard;
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::wire::{Reader, decode_value, encode_value, put_string};
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::uuid64;
 use klamm_protocol::fields::fields;
-use klamm_protocol::share_state::StateBatch;
+use klamm_protocol::share_state::{QueueState, StateBatch};
 
 /// A partition as one share group reads it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,6 +67,7 @@ fields! {
         create_timestamp: i64,
         write_timestamp: i64,
         state_batches: Vec<StateBatch>,
+        [tag 10_001] queue: Option<Box<QueueState>>,
     }
 
     Update {
@@ -75,6 +76,7 @@ fields! {
         start_offset: i64,
         [tag 0] delivery_complete_count: i32 = -1,
         state_batches: Vec<StateBatch>,
+        [tag 10_001] queue: Option<Box<QueueState>>,
     }
 }
 

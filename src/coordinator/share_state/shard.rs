@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::batches::{below, combine, complete_count};
+use super::queue::{self, open_of};
 use super::record::{Record, ShareKey, Snapshot, Update};
 use crate::shard::{
     At, Effects, Position, RequestId, Shard, TransactionResult, Undecodable, Write,
@@ -39,6 +40,8 @@ struct State {
     current: Snapshot,
     /// The batches of that update.
     changed: Vec<StateBatch>,
+    /// Its changes of open records.
+    changed_open: Vec<StateBatch>,
 }
 
 #[derive(Debug, Default, PartialEq)]
@@ -87,12 +90,23 @@ impl State {
     ) -> Result<Option<Record>, ErrorCode> {
         /// Bytes of an encoded batch, and of all other fields.
         const BATCH_BYTES: usize = 20;
-        const OTHER_BYTES: usize = 100;
+        const OTHER_BYTES: usize = 200;
         let current = &self.current;
         if asked.leader_epoch < current.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
         if (asked.state_epoch, asked.leader_epoch) != (current.state_epoch, current.leader_epoch) {
+            return Err(ErrorCode::FencedStateEpoch);
+        }
+        let stored_queue = current.queue.as_deref();
+        let new_queue = asked.queue.as_deref();
+        if stored_queue
+            .zip(new_queue)
+            .is_some_and(|(stored, new)| stored.version == new.version)
+        {
+            return Ok(None);
+        }
+        if !queue::follows(stored_queue, new_queue) {
             return Err(ErrorCode::FencedStateEpoch);
         }
         // A leader of an older version sends no epoch, and the stored one would become outdated.
@@ -105,15 +119,25 @@ impl State {
         let start_offset = start_offset.max(asked.start_offset);
         let all = combine(start_offset, kept.iter().chain(&asked.batches));
         let is_same_log = log_epoch == current.log_epoch;
-        if is_same_log && start_offset == current.start_offset && all == current.state_batches {
+        let open = below(lost_from.unwrap_or(Offset::MAX), open_of(stored_queue));
+        let queue = new_queue.map(|it| queue::apply(&open, it));
+        if is_same_log
+            && start_offset == current.start_offset
+            && all == current.state_batches
+            && queue == current.queue
+        {
             return Ok(None);
         }
-        if !at.fits([key.group.len() + OTHER_BYTES + BATCH_BYTES * all.len()].into_iter()) {
+        let batches = all.len() + open_of(queue.as_deref()).len();
+        if !at.fits([key.group.len() + OTHER_BYTES + BATCH_BYTES * batches].into_iter()) {
             return Err(ErrorCode::MessageTooLarge);
         }
         // Updates grow with each write. At this size, they have cost as much as a snapshot.
         let changed = combine(start_offset, self.changed.iter().chain(&asked.batches));
-        if !is_same_log || changed.len().pow(2) / 2 >= all.len() {
+        let changed_queue = new_queue.map(|it| queue::with_changes(&self.changed_open, it));
+        let changes = changed.len() + open_of(changed_queue.as_deref()).len();
+        let is_same_kind = stored_queue.is_some() == new_queue.is_some();
+        if !is_same_log || !is_same_kind || changes.pow(2) / 2 >= batches {
             return Ok(Some(snapshot(
                 at,
                 key,
@@ -121,6 +145,7 @@ impl State {
                     start_offset,
                     state_batches: all,
                     log_epoch,
+                    queue,
                     ..*current
                 },
             )));
@@ -131,6 +156,7 @@ impl State {
             start_offset,
             delivery_complete_count: complete_count(&all),
             state_batches: changed,
+            queue: changed_queue,
         };
         Ok(Some(Record::Update(key, Some(update))))
     }
@@ -155,7 +181,12 @@ impl ShareShard {
             if current.start_offset <= end && state_batches == current.state_batches {
                 return None;
             }
+            let mut queue = current.queue.clone();
+            if let Some(queue) = &mut queue {
+                queue::truncate(queue, end);
+            }
             let snapshot = Snapshot {
+                queue,
                 snapshot_epoch: current.snapshot_epoch.wrapping_add(1),
                 start_offset: current.start_offset.min(end),
                 delivery_complete_count: complete_count(&state_batches),
@@ -211,12 +242,18 @@ impl ShareShard {
                 return Ok(PartitionState {
                     batches: state.current.state_batches.clone(),
                     log_epoch: state.current.log_epoch,
+                    queue: state.current.queue.clone(),
                     ..state.summary()
                 });
             }
             (WRITE, Some(state)) => records.extend(state.write(at, key, asked)?),
             (DELETE, state) => records.extend(state.iter().flat_map(|_| tombstones(&key))),
-            (SUMMARIZE, Some(state)) => return Ok(state.summary()),
+            (SUMMARIZE, Some(state)) => {
+                return Ok(PartitionState {
+                    queue_summary: queue::summarize(&state.current, at.wall_ms),
+                    ..state.summary()
+                });
+            }
             (SUMMARIZE, None) => {
                 return Ok(PartitionState {
                     start_offset: NO_START,
@@ -252,12 +289,17 @@ impl Shard for ShareShard {
                     State {
                         current,
                         changed: Vec::new(),
+                        changed_open: Vec::new(),
                     },
                 );
             }
             Record::Snapshot(key, None) => drop(self.states.remove(&key)),
             Record::Update(key, Some(update)) => {
-                if let Some(State { current, changed }) = self.states.get_mut(&key)
+                if let Some(State {
+                    current,
+                    changed,
+                    changed_open,
+                }) = self.states.get_mut(&key)
                     && current.snapshot_epoch == update.snapshot_epoch
                 {
                     current.start_offset = update.start_offset;
@@ -267,6 +309,11 @@ impl Shard for ShareShard {
                         current.state_batches.iter().chain(&update.state_batches),
                     );
                     *changed = update.state_batches;
+                    if let Some(write) = update.queue {
+                        current.queue =
+                            Some(queue::apply(open_of(current.queue.as_deref()), &write));
+                        *changed_open = write.open;
+                    }
                 }
             }
             Record::Update(_, None) => {}

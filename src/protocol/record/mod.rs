@@ -5,6 +5,7 @@ pub mod batches;
 pub mod builder;
 pub mod compression;
 pub mod control;
+pub mod delivery_time;
 pub mod legacy;
 pub mod owned;
 pub mod records;

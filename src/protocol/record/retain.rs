@@ -1,19 +1,21 @@
 //! Rewrites a batch with some or none of its records, for compaction (`MemoryRecords.filterTo`,
-//! `buildRetainedRecordsInto`, `DefaultRecordBatch.writeEmptyHeader`).
+//! `buildRetainedRecordsInto`, `DefaultRecordBatch.writeEmptyHeader`) and for share consumers.
 //!
-//! Invariants:
+//! Invariants, unless a function says otherwise:
 //! - the batch keeps its base offset, last offset, leader epoch, producer, sequence number, codec,
 //!   timestamp type and kind
 //! - retained records keep their offset, timestamp, key, value and headers
 //! - `record_count` and `max_timestamp` describe the retained records
 //! - the checksum is correct
 
+use std::ops::RangeInclusive;
+
 use super::batch::{BatchHeader, HEADER_LEN, LOG_OVERHEAD, attributes};
 use super::builder::checksum_of;
 use super::compression::{self, Codec};
 use super::records::{MalformedRecord, RawRecord};
 use super::varint;
-use klamm_base::ids::{NO_TIMESTAMP, TimestampMs};
+use klamm_base::ids::{NO_TIMESTAMP, Offset, TimestampMs};
 
 /// Appends the batch to `out` with a part of its records, and returns the new header.
 ///
@@ -70,6 +72,49 @@ pub fn retain(
     Ok(finish(new, start, out))
 }
 
+/// Appends the batch to `out` with the records in these sorted ranges, for one reader. It is not
+/// compressed, and keeps its `max_timestamp`. Only the beginnings of records are parsed.
+pub fn retain_offsets(
+    header: &BatchHeader,
+    body: &[u8],
+    offsets: impl Iterator<Item = RangeInclusive<Offset>>,
+    out: &mut Vec<u8>,
+) -> Result<BatchHeader, MalformedRecord> {
+    let start = out.len();
+    out.resize(start + HEADER_LEN, 0);
+    let mut offsets = offsets.peekable();
+    let mut rest = body;
+    let mut record_count = 0;
+    while !rest.is_empty() {
+        let (record, delta) = first_record(rest).ok_or(MalformedRecord::Structure)?;
+        let offset = header.base_offset.wrapping_add(delta.into());
+        while offsets.next_if(|it| *it.end() < offset).is_some() {}
+        let Some(wanted) = offsets.peek() else { break };
+        if wanted.contains(&offset) {
+            out.extend_from_slice(record);
+            record_count += 1;
+        }
+        rest = &rest[record.len()..];
+    }
+    let new = BatchHeader {
+        attributes: header.attributes & !attributes::COMPRESSION_MASK,
+        record_count,
+        ..*header
+    };
+    Ok(finish(new, start, out))
+}
+
+/// The bytes of the first record, and its offset delta.
+fn first_record(body: &[u8]) -> Option<(&[u8], i32)> {
+    let mut at = 0;
+    let length = usize::try_from(varint::take_i32(body, &mut at)?).ok()?;
+    let record = body.get(..at + length)?;
+    // The attributes and the timestamp come first.
+    at += 1;
+    varint::take_i64(record, &mut at)?;
+    Some((record, varint::take_i32(record, &mut at)?))
+}
+
 /// Appends the batch to `out` without records. It still has the offsets and the producer's sequence
 /// number.
 pub fn retain_empty(header: &BatchHeader, out: &mut Vec<u8>) -> BatchHeader {
@@ -123,7 +168,6 @@ mod tests {
     use crate::record::batches::batches;
     use crate::record::builder::{BatchBuilder, Producer};
     use crate::record::owned::{self, Record};
-    use klamm_base::ids::Offset;
 
     fn records_of(bytes: &[u8]) -> (BatchHeader, Vec<Record>) {
         let bytes = bytes::Bytes::copy_from_slice(bytes);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::plan::{Partition, Plan, Topic};
 use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::random::Random;
 
 /// Since the start of the run.
 pub type Time = Duration;
@@ -33,6 +34,8 @@ pub struct History {
     pub read_from_followers: usize,
     /// The records that the share group got.
     pub delivered: BTreeSet<RecordId>,
+    /// To share groups, in the order of their times.
+    pub deliveries: Vec<Delivery>,
     /// In the order of their times.
     pub events: Vec<(Time, Event)>,
     /// When the clients had stopped and all transactions had ended.
@@ -81,6 +84,35 @@ impl History {
     pub fn events_before(&self, end: Time) -> &[(Time, Event)] {
         &self.events[..self.events.partition_point(|(time, _)| *time < end)]
     }
+}
+
+/// What a record of the queue waits for, in a plan with jobs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Job {
+    Key(u64),
+    /// From the time of its write. It may be negative.
+    DelayMs(i64),
+}
+
+impl Job {
+    pub fn of(id: RecordId) -> Self {
+        let mut random = Random(id as u64);
+        if random.chance(2) {
+            Self::Key(random.below(5))
+        } else {
+            Self::DelayMs(random.pick(&[-20, 0, 300, 1000, 3000, 6000]))
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Delivery {
+    pub group: &'static str,
+    pub id: RecordId,
+    pub offset: Offset,
+    pub received: Time,
+    /// `None` unless the worker has sent an acceptance.
+    pub accepted: Option<Span>,
 }
 
 /// The attempts of a producer to write a batch, or a whole transaction.

@@ -67,10 +67,10 @@ pub async fn inspect(
             .await?;
     }
     if plan.has(Workload::ShareGroup) {
-        drain(SHARE_GROUP, client, patience).await?;
+        drain(SHARE_GROUP, plan, client, patience).await?;
         if plan.has(Workload::Tiering) {
             client.recorder.history().delivered.clear();
-            drain(LATE_SHARE_GROUP, client, patience).await?;
+            drain(LATE_SHARE_GROUP, plan, client, patience).await?;
         }
     }
     Ok(())
@@ -78,10 +78,11 @@ pub async fn inspect(
 
 async fn drain(
     group: &'static str,
+    plan: &Plan,
     client: &mut Client,
     patience: &Patience,
 ) -> Result<(), String> {
-    let mut member = ShareMember::of(group);
+    let mut member = ShareMember::of(group, plan);
     let drain = async || {
         let fetched = member.round(client).await;
         client.refreshing(fetched).await?;

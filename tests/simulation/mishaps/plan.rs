@@ -166,6 +166,8 @@ pub enum Workload {
     Deletions,
     Group,
     ShareGroup,
+    /// The share group has order by key, and some of its records are scheduled.
+    Jobs,
     /// Changes of the configuration of a topic.
     Settings,
     /// Each node has a rack of its own, and consumers read from the replica in theirs.

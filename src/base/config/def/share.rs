@@ -116,6 +116,9 @@ keys! {
         /// Whether members may renew their locks.
         "share.renew.acknowledge.enable" = "true" => renew_enable: bool
 
+        /// With `key`, a partition delivers one record of each key at a time, in offset order.
+        "share.delivery.order" = "none" => order: DeliveryOrder { one_of(DeliveryOrder::WORDS) }
+
         /// Delay before the second delivery of a record that was released, or whose lock expired.
         /// It doubles with each further delivery.
         "share.retry.backoff.ms" = "0" => retry_backoff_ms: i32 { millis, at_least(0) }
@@ -141,6 +144,13 @@ words! {
     pub enum IsolationLevel {
         ReadUncommitted = "read_uncommitted",
         ReadCommitted = "read_committed",
+    }
+}
+
+words! {
+    pub enum DeliveryOrder {
+        None = "none",
+        Key = "key",
     }
 }
 

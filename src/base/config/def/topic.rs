@@ -242,6 +242,10 @@ keys! {
         "unclean.leader.election.enable" = "false" => unclean_leader_election: bool
             { synonyms(&[same("unclean.leader.election.enable")]) }
 
+        /// Above 0, share groups hold a record until the time in its header `klamm.deliver.at`, which
+        /// may be this far ahead.
+        "delivery.delay.max.ms" = "0" => delivery_delay_max_ms: i64 { millis, at_least(0) }
+
         /// Whether share groups may use this topic for their dead letters.
         "errors.deadletterqueue.group.enable" = "false" => takes_dead_letters: bool
 

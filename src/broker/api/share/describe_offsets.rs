@@ -129,15 +129,19 @@ async fn offset(
     let end = high_watermark(broker, TopicPartition::new(&*begun.topic.name, partition))
         .await
         .filter(|_| state.start_offset >= 0);
+    let (position, completed) = state.position();
+    let due = state.queue_summary.as_ref().map_or(0, |it| it.due);
     let lag = end.map_or(-1, |end| {
-        (end - state.start_offset)
-            .saturating_sub(state.complete_count.into())
+        (end - position)
+            .saturating_sub(completed.into())
             .max(0)
+            .saturating_add(due)
     });
     Ok(PartitionOffset {
         start_offset: state.start_offset,
         leader_epoch: state.leader_epoch,
         lag,
+        queue: state.queue_summary,
         ..PartitionOffset::default()
     })
 }

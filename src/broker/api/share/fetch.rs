@@ -19,16 +19,14 @@ use crate::api::session::Context;
 use crate::api::throttle::fetch::FetchQuota;
 use crate::api::throttle::in_millis;
 use crate::delivery::demand::Demand;
-use crate::delivery::fetch::ShareFetch;
+use crate::delivery::fetch::{ShareFetch, isolation_of};
 use crate::delivery::sessions::OPEN;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::config::def::share::IsolationLevel;
 use klamm_base::time::millis;
 use klamm_coordinator::group::refusal::require;
 use klamm_protocol::fields::ByTopic;
 use klamm_protocol::share::{RECORD_LIMIT, ShareFetchRequest, ShareFetchResponse};
-use klamm_replica::isolation::Isolation;
 
 pub fn handle(cx: &Context, request: ShareFetchRequest) -> Reply<ShareFetchResponse> {
     let refused = |error: ApiError| ShareFetchResponse {
@@ -178,10 +176,7 @@ fn begin(
         },
         max_bytes: quota.at_most(max_bytes) as usize,
         max_wait,
-        isolation: match answer.config.isolation_level {
-            IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
-            IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
-        },
+        isolation: isolation_of(&answer.config),
     };
     Ok((answer, Some(fetch).filter(|it| !it.partitions.is_empty())))
 }

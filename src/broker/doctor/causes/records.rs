@@ -11,6 +11,7 @@ use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::words::{argument, duration, plural, size};
 use klamm_network::connection::kafka_name;
 use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::delivery_time::InvalidTime;
 use klamm_protocol::record::validate::{NO_KEY, Refusal};
 
 /// An error that producers retry is reported if it goes on.
@@ -73,6 +74,25 @@ impl Rejection<'_> {
             "" => format!("the error is {}", kafka_name(*code)),
             message => message.trim_end_matches('.').to_owned(),
         };
+        if let Some(invalid) = record_errors
+            .first()
+            .and_then(|it| InvalidTime::with_reason(&it.message))
+        {
+            let advice = match invalid {
+                InvalidTime::Malformed | InvalidTime::NotMilliseconds => {
+                    "Write the milliseconds since 1970 as text, such as 1800000000000.".to_owned()
+                }
+                InvalidTime::TooDistant => format!(
+                    "Check that the time is in milliseconds, or raise the limit: {}.",
+                    alter("delivery.delay.max.ms=TIME")
+                ),
+                InvalidTime::AfterRetention => format!(
+                    "Give the record a current timestamp, or run {}.",
+                    alter("retention.ms=TIME")
+                ),
+            };
+            return Some(rejected(invalid.reason(), &advice));
+        }
         Some(match code {
             InvalidRecord if record_errors.first().is_some_and(|it| it.message == NO_KEY) => rejected(
                 "a record has no key, and the topic is compacted",

@@ -41,6 +41,10 @@ impl Broker {
         self.membership.agreement.clock.record_time()
     }
 
+    pub(crate) fn delivery_time(&self) -> TimestampMs {
+        self.membership.agreement.clock.delivery_time()
+    }
+
     /// The time to compare with retention limits. `None` while this node must not delete by time,
     /// because its clock may be wrong or it does not [know the defaults](Self::knows_defaults).
     pub fn deletion_time(&self) -> Option<TimestampMs> {

@@ -45,6 +45,8 @@ function Offsets({ group, reload }) {
     ${type !== "share" && (waiting.has(idOf(it)) || isUnread(it)) && html`<${Button} kind="quiet" aria-haspopup="dialog" aria-label="Skip one message of ${idOf(it)}" onClick=${() => setSkipped(idOf(it))}>Skip one<//>`}
     <${Button} kind="quiet extra" aria-label="Reset ${idOf(it)}" href=${resetLink(it)}>Reset<//>
   </div>`;
+  const blocked = (it) => html`${count(it.waiting_for_key)}
+    ${it.blocking_offset != null && html` <a href=${href({ ...it, current_offset: it.blocking_offset })} title="Show the message for which most others wait">behind offset ${count(it.blocking_offset)}</a>`}`;
   const columns = [
     {
       title: "Topic",
@@ -61,6 +63,9 @@ function Offsets({ group, reload }) {
     },
     numbers(type === "share" ? "Start offset" : "Committed", (it) => it.current_offset, count, { extra: true }),
     numbers("End offset", (it) => it.log_end_offset, count, { extra: true }),
+    offsets.some((it) => it.scheduled > 0) && numbers("Scheduled", (it) => it.scheduled, count),
+    offsets.some((it) => it.waiting_for_key > 0) &&
+      numbers("Waiting for their key", (it) => it.waiting_for_key, count, { cell: blocked }),
     numbers("Oldest unread", (it) => age(it)?.ms, duration, { extra: true, cell: (it) => ageText(age(it)) }),
     numbers("Lag", (it) => it.lag, count, {
       cell: (it) =>

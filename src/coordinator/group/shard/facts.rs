@@ -68,7 +68,7 @@ impl GroupShard {
             positions.extend(valid.map(|(partition, committed)| Position {
                 partition: *partition,
                 offset: Some(committed.value.offset),
-                completed: 0,
+                ..Position::default()
             }));
             Some(TopicPositions {
                 id: topic.id,
@@ -88,7 +88,7 @@ fn share_positions(group: &ShareGroup, metadata: &MetadataImage) -> Vec<TopicPos
         let positions = begun.topic.iter().map(|(partition, _)| Position {
             partition,
             offset: (!begun.has_state(partition)).then_some(0),
-            completed: 0,
+            ..Position::default()
         });
         TopicPositions {
             id: begun.topic.id,

@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 use super::refusal::{RecordError, Refusal};
 use crate::record::batch::BatchHeader;
+use crate::record::delivery_time::{self, InvalidTime};
 use crate::record::records::{MalformedRecord, RawRecord};
 use klamm_base::ErrorCode;
 use klamm_base::config::topic::{TimestampType, TopicConfig};
@@ -36,6 +37,7 @@ pub(super) struct Walked {
 /// Why a single record is invalid.
 enum Fault {
     NoKey,
+    DeliveryTime(InvalidTime),
     Timestamp(Cow<'static, str>),
 }
 
@@ -91,7 +93,15 @@ impl Rules<'_> {
                 format!("Timestamp {timestamp} of message with offset {} is out of range. The timestamp should be within [{from}, {to}]", record.offset_delta).into(),
             ));
         }
-        None
+        if self.config.delivery_delay_max_ms == 0 {
+            return None;
+        }
+        let is_kept =
+            self.config.timestamp_type == TimestampType::CreateTime && timestamp != NO_TIMESTAMP;
+        let timestamp = if is_kept { timestamp } else { self.now };
+        delivery_time::check(&record.headers, timestamp, self.config, self.now)
+            .err()
+            .map(Fault::DeliveryTime)
     }
 
     #[inline]
@@ -116,6 +126,7 @@ impl Faults {
         self.count += 1;
         let message = match fault {
             Fault::NoKey => NO_KEY.into(),
+            Fault::DeliveryTime(invalid) => invalid.reason().into(),
             Fault::Timestamp(message) => {
                 self.timestamps = true;
                 message

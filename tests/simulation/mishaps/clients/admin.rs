@@ -77,7 +77,9 @@ pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
             _ => &[],
         };
         let common = [("flush", flush), ("min.insync.replicas", &min_in_sync)];
-        let configs = common.iter().chain(own).map(|(key, value)| {
+        let delays = (topic == Topic::Queue && plan.has(Workload::Jobs))
+            .then_some(("delivery.delay.max.ms", "3600000"));
+        let configs = common.iter().chain(own).chain(&delays).map(|(key, value)| {
             CreatableTopicConfig::default()
                 .with_name(text(key))
                 .with_value(Some(text(value)))
@@ -101,6 +103,11 @@ pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
         }
     }
     let (node, reset) = (client.wire.view.any(), "share.auto.offset.reset");
+    if plan.has(Workload::Jobs) {
+        for group in [SHARE_GROUP, LATE_SHARE_GROUP] {
+            configure(client, node, (GROUP, group), "share.delivery.order", "key").await?;
+        }
+    }
     configure(client, node, (GROUP, LATE_SHARE_GROUP), reset, "earliest").await?;
     configure(client, node, (GROUP, SHARE_GROUP), reset, "earliest").await
 }

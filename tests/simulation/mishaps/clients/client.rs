@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 
 use crate::mishaps::history::{
-    CountedTime, History, Key, Lookup, RecordId, Register, Span, Time, Update, Write,
+    CountedTime, History, Job, Key, Lookup, RecordId, Register, Span, Time, Update, Write,
 };
 use crate::mishaps::patience::Patience;
 use crate::mishaps::plan::{Partition, Topic};
@@ -102,6 +102,7 @@ pub struct Client {
     pub near: Option<Near>,
     /// Of fetches. Without a wait, the first one for uploaded records is empty.
     pub max_wait_ms: i32,
+    pub writes_jobs: bool,
 }
 
 pub struct Near {
@@ -118,6 +119,7 @@ impl Client {
             random: Random(seed),
             near: None,
             max_wait_ms: 0,
+            writes_jobs: false,
         }
     }
 
@@ -168,11 +170,24 @@ impl Client {
                 span,
                 offset: None,
             });
+            let (key, time) = match self.writes_jobs.then(|| Job::of(id)) {
+                Some(Job::Key(key)) => (Some(Key::Set(key)), None),
+                Some(Job::DelayMs(delay)) => (key, Some((timestamp + delay).to_string())),
+                None => (key, None),
+            };
             let id = id.to_string();
             let name = key.map_or(id.clone(), |key| format!("key {}", key.number()));
             let value = (!matches!(key, Some(Key::Deleted(_)))).then_some(&[b'v'; 40][..]);
             let header = [(&b"id"[..], Some(id.as_bytes()))];
-            builder.push(timestamp, Some(name.as_bytes()), value, header.into_iter());
+            let time = time
+                .iter()
+                .map(|it| (&b"klamm.deliver.at"[..], Some(it.as_bytes())));
+            builder.push(
+                timestamp,
+                Some(name.as_bytes()),
+                value,
+                header.into_iter().chain(time),
+            );
         }
         Batch {
             partition,

@@ -11,8 +11,8 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use super::client::{COMMITTED, Client, batches, input_of, records_of};
-use crate::mishaps::history::Register;
-use crate::mishaps::plan::{Partition, Topic};
+use crate::mishaps::history::{Delivery, Register, Span};
+use crate::mishaps::plan::{Partition, Plan, Topic, Workload};
 use crate::mishaps::wire::{Attempt, Coordinator, Failure, check, text, topic_in};
 use klamm_base::ErrorCode;
 use klamm_base::ids::Offset;
@@ -26,6 +26,7 @@ pub const SHARE_GROUP: &str = "workers";
 pub const LATE_SHARE_GROUP: &str = "latecomers";
 pub const MOVING_GROUP: &str = "movers";
 const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
 
 #[derive(Default)]
 pub struct GroupMember {
@@ -121,8 +122,9 @@ pub async fn commit(client: &mut Client, group: &'static str, offset: Offset) ->
     check("OffsetCommit", response.topics[0].partitions[0].error_code)
 }
 
-/// Accepts every record with its next fetch.
+/// Accepts every record with its next fetch. Some jobs fail at first.
 pub struct ShareMember {
+    has_jobs: bool,
     group: &'static str,
     /// `None` after a failure.
     session: Option<ShareSession>,
@@ -133,13 +135,16 @@ struct ShareSession {
     member: String,
     epoch: i32,
     acquired: Vec<AcknowledgementBatch>,
+    /// The deliveries in the history that these accept.
+    accepted: Vec<usize>,
 }
 
 impl ShareMember {
     const PARTITION: Partition = Partition(Topic::Queue, 0);
 
-    pub fn of(group: &'static str) -> Self {
+    pub fn of(group: &'static str, plan: &Plan) -> Self {
         Self {
+            has_jobs: plan.has(Workload::Jobs),
             group,
             session: None,
         }
@@ -168,20 +173,42 @@ impl ShareMember {
             topics: ByTopic::group([(topic, acknowledgements)]),
             ..Default::default()
         };
+        let accepted = std::mem::take(&mut session.accepted);
+        let (recorder, from) = (client.recorder.clone(), client.recorder.now());
+        let note_accepted = |until| {
+            for at in &accepted {
+                recorder.history().deliveries[*at].accepted = Some(Span { from, until });
+            }
+        };
+        note_accepted(None);
         let response = client.wire.send(session.leader, 1, &request).await?;
         check("ShareFetch", response.error_code)?;
         for (_, partition) in ByTopic::each(&response.responses) {
+            note_accepted((partition.acknowledge_error_code == 0).then(|| recorder.now()));
             check("ShareFetch", partition.error_code)?;
             let batches = batches(&partition.records)?;
             for range in &partition.acquired_records {
                 let offsets = range.first_offset..=range.last_offset;
                 let records = batches.iter().flat_map(records_of);
-                let ids = records.filter_map(|(at, id)| offsets.contains(&at).then_some(id));
-                client.recorder.history().delivered.extend(ids);
+                let fails = self.has_jobs && range.delivery_count < 3 && client.random.chance(6);
+                let mut history = recorder.history();
+                for (offset, id) in records.filter(|(at, _)| offsets.contains(at)) {
+                    if !fails {
+                        history.delivered.insert(id);
+                        session.accepted.push(history.deliveries.len());
+                    }
+                    history.deliveries.push(Delivery {
+                        group: self.group,
+                        id,
+                        offset,
+                        received: recorder.now(),
+                        accepted: None,
+                    });
+                }
                 session.acquired.push(AcknowledgementBatch {
                     first_offset: range.first_offset,
                     last_offset: range.last_offset,
-                    acknowledge_types: vec![ACCEPT],
+                    acknowledge_types: vec![if fails { RELEASE } else { ACCEPT }],
                 });
             }
         }
@@ -209,6 +236,7 @@ impl ShareMember {
             member: Uuid::new_v4().to_string(),
             epoch: 0,
             acquired: Vec::new(),
+            accepted: Vec::new(),
         })
     }
 }

@@ -117,7 +117,11 @@ impl Clients {
     fn add_producer(&mut self, plan: &Plan, partition: Partition) {
         let mut producer = IdempotentProducer::new(partition);
         producer.has_large_batches = partition.0 == Topic::Plain && plan.has_large_batches();
-        let round = async move |client: &mut Client| producer.round(client).await;
+        let writes_jobs = partition.0 == Topic::Queue && plan.has(Workload::Jobs);
+        let round = async move |client: &mut Client| {
+            client.writes_jobs = writes_jobs;
+            producer.round(client).await
+        };
         self.add_watched(format!("producer of {partition}"), 150, round);
     }
 
@@ -166,6 +170,7 @@ impl Clients {
             // Other clients do this.
             Workload::FollowerReads
             | Workload::Bursts
+            | Workload::Jobs
             | Workload::LongTransactions
             | Workload::ForwardedWrites => {}
             Workload::Application => {
@@ -213,7 +218,7 @@ impl Clients {
                 self.add(name, 250, round);
             }
             Workload::ShareGroup => {
-                let mut member = ShareMember::of(SHARE_GROUP);
+                let mut member = ShareMember::of(SHARE_GROUP, plan);
                 let round = async move |client: &mut Client| member.round(client).await;
                 self.add(name, 200, round);
             }

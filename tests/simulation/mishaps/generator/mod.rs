@@ -82,6 +82,9 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
     };
     let workloads = Workload::ALL.into_iter().filter(|_| random.chance(2));
     let mut workloads: Vec<Workload> = workloads.collect();
+    if workloads.contains(&Workload::ShareGroup) && !Random(!seed).chance(3) {
+        workloads.push(Workload::Jobs);
+    }
     if has_bucket(seed) {
         workloads.push(random.pick(&[Workload::Backup, Workload::Tiering, Workload::Tiering]));
         workloads.push(Workload::Application);

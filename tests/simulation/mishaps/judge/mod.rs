@@ -4,6 +4,7 @@
 //! Each record is judged on its own, so an excused loss does not hide another one.
 
 mod backup;
+mod jobs;
 pub mod link;
 pub mod status;
 mod table;
@@ -30,6 +31,7 @@ pub fn judge(plan: &Plan, history: &History) -> Vec<String> {
         judge.equality(reading);
         judge.deliveries(reading);
     }
+    judge.jobs();
     judge.consumed();
     judge.objects_stay();
     judge.rehearsals();

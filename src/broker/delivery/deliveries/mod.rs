@@ -8,22 +8,26 @@
 //! ```
 //!
 //! Records from `end` on are new. Earlier ones are complete unless they are in a run. So work and
-//! memory depend on the number of runs, not on the number of records.
+//! memory depend on the number of runs, not on the number of records. With order by key or delivery times,
+//! members get only the records that [`admission`] has made available.
 //!
 //! Invariants, which debug builds assert after each change:
-//! - runs are not empty, do not overlap, and end at or before `end`;
-//! - `incomplete` is the number of records in runs;
+//! - runs end at or before `end`;
 //! - a locked record has been delivered at least once;
 //! - changes for the share coordinator concern no new record.
 
-use std::collections::{BTreeMap, HashSet};
+pub(super) mod admission;
+
+use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::StrBytes;
 
+use self::admission::Admission;
 use super::demand::Demand;
+use super::runs::{Class, Run, Runs, State};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::config::ShareGroupConfig;
@@ -33,26 +37,10 @@ use klamm_coordinator::group::refusal::refuse;
 use klamm_coordinator::share_state::batches::combine;
 use klamm_protocol::share::AcquiredRecords;
 use klamm_protocol::share::{REJECT, RELEASE, RENEW};
-use klamm_protocol::share_state::StateBatch;
+use klamm_protocol::share_state::{PartitionState, StateBatch};
 
-/// Not even a large batch makes more records incomplete, so that their state fits into one record.
+/// Neither a large batch nor a busy key makes more records incomplete, so that their state fits into one record.
 const INCOMPLETE_MAX: i64 = 20_000;
-
-#[derive(Clone, Debug, PartialEq)]
-enum State {
-    Available,
-    Delayed { until: Mono },
-    Acquired { member: StrBytes, until: Mono },
-    Archiving { is_rejected: bool },
-}
-
-/// Consecutive incomplete records with the same state and delivery count.
-#[derive(Clone, Debug)]
-struct Run {
-    end: Offset,
-    count: i16,
-    state: State,
-}
 
 /// Records that wait for their dead letters.
 #[derive(Clone, Debug, PartialEq)]
@@ -65,13 +53,11 @@ pub struct GivenUp {
 #[derive(Debug)]
 pub struct Deliveries {
     pub config: Arc<ShareGroupConfig>,
-    /// By their first offset.
-    runs: BTreeMap<Offset, Run>,
+    runs: Runs,
     end: Offset,
-    /// The number of records in all runs.
-    incomplete: i64,
     /// What the share coordinator does not know yet.
     changes: Vec<StateBatch>,
+    admission: Option<Box<Admission>>,
 }
 
 impl Deliveries {
@@ -84,9 +70,9 @@ impl Deliveries {
     ) -> Self {
         let mut this = Self {
             config,
-            runs: BTreeMap::new(),
+            runs: Runs::default(),
             end: start,
-            incomplete: 0,
+            admission: None,
             changes: Vec::new(),
         };
         for batch in stored {
@@ -94,76 +80,101 @@ impl Deliveries {
             let (end, count) = (batch.last_offset + 1, batch.delivery_count);
             if batch.is_complete() {
                 this.end = this.end.max(end);
-            } else if batch.delivery_state == StateBatch::ARCHIVING {
-                this.extend(
-                    end,
-                    count,
-                    State::Archiving {
-                        is_rejected: !this.is_last(count),
-                    },
-                );
             } else {
-                this.extend(end, count, this.delayed(count, now));
+                this.extend(end, count, this.stored_state(batch, now));
             }
         }
         this.assert_invariants();
         this
     }
 
+    fn stored_state(&self, batch: &StateBatch, now: Mono) -> State {
+        let count = batch.delivery_count;
+        if batch.delivery_state == StateBatch::ARCHIVING {
+            State::Archiving {
+                is_rejected: !self.is_last(count),
+            }
+        } else {
+            self.delayed(count, now)
+        }
+    }
+
     pub fn assert_invariants(&self) {
         if !cfg!(debug_assertions) {
             return;
         }
-        let (mut previous_end, mut records) = (Offset::MIN, 0);
-        for (first, run) in &self.runs {
-            assert!(previous_end <= *first && *first < run.end, "{self:?}");
-            let is_locked = matches!(run.state, State::Acquired { .. });
-            assert!(!is_locked || run.count > 0, "{self:?}");
-            (previous_end, records) = (run.end, records + run.end - first);
-        }
-        assert!(previous_end <= self.end, "{self:?}");
-        assert_eq!(records, self.incomplete, "{self:?}");
+        self.runs.assert_invariants(self.end);
         let is_delivered = |change: &StateBatch| change.last_offset < self.end;
         assert!(self.changes.iter().all(is_delivered), "{self:?}");
     }
 
     /// All earlier records are complete.
     pub fn start(&self) -> Offset {
-        self.runs.keys().next().copied().unwrap_or(self.end)
+        let in_run = self.runs.iter().next().map_or(self.end, |(first, _)| first);
+        in_run.min(self.first_scheduled().unwrap_or(self.end))
     }
 
-    /// The first record that was never delivered.
+    pub fn first_scheduled(&self) -> Option<Offset> {
+        self.admission.as_ref()?.first_scheduled()
+    }
+
+    /// The first new record.
     pub fn end(&self) -> Offset {
         self.end
     }
 
-    pub fn incomplete(&self) -> i64 {
-        self.incomplete
+    /// Records that can be delivered, without new ones.
+    pub fn available(&self) -> i64 {
+        self.runs.records_in(Class::Available)
+    }
+
+    /// Incomplete records that were delivered.
+    pub fn in_flight(&self) -> i64 {
+        let delivered = self.runs.iter().filter(|(_, run)| run.count > 0);
+        delivered.map(|(first, run)| run.end - first).sum()
     }
 
     pub fn has_changes(&self) -> bool {
-        !self.changes.is_empty()
+        !self.changes.is_empty() || self.admission.as_ref().is_some_and(|it| it.needs_write())
     }
 
-    pub fn take_changes(&mut self) -> Vec<StateBatch> {
+    /// Begins a write. The caller adds its epochs.
+    pub fn take_changes(&mut self) -> PartitionState {
         self.assert_invariants();
-        combine(self.start(), std::mem::take(&mut self.changes).iter())
+        PartitionState {
+            start_offset: self.start(),
+            batches: combine(self.start(), std::mem::take(&mut self.changes).iter()),
+            queue: self.take_queue_state(),
+            ..PartitionState::default()
+        }
     }
 
-    /// How many new records may be delivered.
+    /// The number of free locks.
     fn room(&self) -> i64 {
-        i64::from(self.config.partition_max_record_locks) - self.incomplete
+        let used = [Class::Available, Class::Expiring, Class::Archiving]
+            .map(|it| self.runs.records_in(it));
+        let kept = self
+            .admission
+            .as_ref()
+            .map_or(0, |it| it.uncommitted_keys());
+        i64::from(self.config.partition_max_record_locks) - used.iter().sum::<i64>() - kept
+    }
+
+    fn delivers_new(&self) -> bool {
+        self.admission.is_none() && self.room() > 0
     }
 
     /// Where a fetch must read. `None` while no record can be delivered.
     pub fn next_offset(&self) -> Option<Offset> {
-        let available = self
-            .runs
-            .iter()
-            .find(|(_, run)| run.state == State::Available);
-        available
-            .map(|(first, _)| *first)
-            .or((self.room() > 0).then_some(self.end))
+        self.next_available(0)
+            .or(self.delivers_new().then_some(self.end))
+    }
+
+    /// Like `next_offset`, but from an offset on and without new records.
+    pub fn next_available(&self, from: Offset) -> Option<Offset> {
+        self.runs
+            .next_in(Class::Available, from)
+            .map(|(offset, _)| offset)
     }
 
     /// Completes offsets without deliverable records: deleted, compacted or aborted ones, and markers.
@@ -171,17 +182,25 @@ impl Deliveries {
         if offsets.is_empty() || offsets.start > self.end {
             return;
         }
-        for first in self.isolate(offsets.clone()) {
-            if matches!(
-                self.runs[&first].state,
-                State::Available | State::Delayed { .. }
-            ) {
-                self.set(first, None);
+        for first in self.runs.isolate(offsets.clone()) {
+            let run = self.runs.get(first);
+            if matches!(run.state, State::Acquired { .. } | State::Archiving { .. }) {
+                continue;
             }
+            if run.due_at.is_some()
+                && let Some(admission) = &mut self.admission
+            {
+                admission.note_lost(run.end - first);
+            }
+            self.set(first, None);
         }
-        if offsets.end > self.end {
-            self.note(self.end..offsets.end, StateBatch::ARCHIVED, 0);
-            self.end = offsets.end;
+        self.complete_new(offsets.end);
+    }
+
+    fn complete_new(&mut self, end: Offset) {
+        if end > self.end {
+            add_change(&mut self.changes, self.end..end, StateBatch::ARCHIVED, 0);
+            self.end = end;
         }
     }
 
@@ -196,9 +215,10 @@ impl Deliveries {
     ) -> bool {
         let before = demand.records;
         let lock = self.lock(&demand.member, now);
-        let mut rest = batch.clone();
+        let mut next = batch.start;
         while demand.records > 0
-            && let Some((first, run)) = self.first_available(&rest)
+            && let Some((first, run)) = self.runs.next_in(Class::Available, next)
+            && first < batch.end
         {
             let count = run.count;
             let mut records = (run.end.min(batch.end) - first).min(demand.records);
@@ -207,37 +227,31 @@ impl Deliveries {
                 break;
             }
             records = careful.map_or(records, |limit| records.min(limit));
-            self.isolate(first..first + records);
+            let run = self.runs.cut(first..first + records);
             self.runs.insert(
                 first,
                 Run {
-                    end: first + records,
                     count: count.saturating_add(1),
                     state: lock.clone(),
+                    ..run
                 },
             );
             demand.take(first..first + records, count.saturating_add(1), acquired);
             if careful.is_some() {
                 demand.records = 0;
             }
-            rest.start = first + records;
+            next = first + records;
         }
-        if demand.records > 0 && self.room() > 0 && batch.contains(&self.end) {
+        if demand.records > 0 && self.delivers_new() && batch.contains(&self.end) {
             let most = match demand.is_strict {
                 true => demand.records.min(self.room()),
-                false => INCOMPLETE_MAX - self.incomplete,
+                false => INCOMPLETE_MAX - self.runs.records(),
             };
             let end = batch.end.min(self.end + most);
             demand.take(self.end..end, 1, acquired);
             self.extend(end, 1, lock);
         }
         demand.records != before
-    }
-
-    fn first_available(&self, batch: &Range<Offset>) -> Option<(Offset, &Run)> {
-        let mut runs = self.overlapping(batch.clone());
-        let (first, run) = runs.find(|(_, run)| run.state == State::Available)?;
-        (!batch.is_empty()).then_some((batch.start.max(*first), run))
     }
 
     /// Records that have failed often are delivered in smaller portions, and alone for the last time.
@@ -273,19 +287,20 @@ impl Deliveries {
             // As in Kafka, records before the start offset are ignored.
             let offsets = offsets.start.max(self.start())..offsets.end;
             let own = self
+                .runs
                 .overlapping(offsets.clone())
                 .filter(|(_, run)| run.holder() == Some(member));
             let held: i64 = own
-                .map(|(first, run)| run.end.min(offsets.end) - offsets.start.max(*first))
+                .map(|(first, run)| run.end.min(offsets.end) - offsets.start.max(first))
                 .sum();
             if held < offsets.end - offsets.start {
                 return Err(not_held());
             }
         }
         for (offsets, kind) in acknowledgements {
-            for first in self.isolate(offsets.clone()) {
+            for first in self.runs.isolate(offsets.clone()) {
                 let next = match *kind {
-                    RELEASE => self.failed(self.runs[&first].count, now),
+                    RELEASE => self.failed(self.runs.get(first).count, now),
                     REJECT => self.given_up(true),
                     RENEW => Some(self.lock(member, now)),
                     _ => None,
@@ -299,7 +314,7 @@ impl Deliveries {
     /// Members have gone. Their records have not failed, so they are not delayed.
     pub fn release(&mut self, members: &HashSet<StrBytes>, now: Mono) {
         for first in self.firsts(|run| run.holder().is_some_and(|it| members.contains(it))) {
-            let next = match self.failed(self.runs[&first].count, now) {
+            let next = match self.failed(self.runs.get(first).count, now) {
                 Some(State::Delayed { .. }) => Some(State::Available),
                 other => other,
             };
@@ -308,29 +323,45 @@ impl Deliveries {
     }
 
     pub fn has_locks(&self, members: &HashSet<StrBytes>) -> bool {
-        let mut holders = self.runs.values().filter_map(Run::holder);
+        let mut holders = self
+            .runs
+            .of(Class::Expiring)
+            .filter_map(|(_, run)| run.holder());
         holders.any(|it| members.contains(it))
     }
 
     /// Stops the clock of these members' locks for a pause in which they cannot acknowledge.
     pub fn extend_locks(&mut self, members: &HashSet<StrBytes>, pause: Duration) {
-        for run in self.runs.values_mut() {
-            if let State::Acquired { member, until } = &mut run.state
-                && members.contains(&*member)
-            {
+        for first in self.firsts(|run| run.holder().is_some_and(|it| members.contains(it))) {
+            let mut run = self.runs.remove(first);
+            if let State::Acquired { until, .. } = &mut run.state {
                 *until = *until + pause;
             }
+            self.runs.insert(first, run);
         }
     }
 
+    fn next_expiring(&self) -> Option<(Offset, &Run)> {
+        self.runs.of(Class::Expiring).next()
+    }
+
     pub fn next_deadline(&self) -> Option<Mono> {
-        self.runs.values().filter_map(Run::deadline).min()
+        let expiry = self.next_expiring().and_then(|(_, run)| run.deadline());
+        expiry.into_iter().chain(self.next_review()).min()
+    }
+
+    /// Whether no record waits for a time or for its dead letter.
+    pub fn is_at_rest(&self) -> bool {
+        self.next_expiring().is_none()
+            && self.archiving().next().is_none()
+            && self.first_scheduled().is_none()
     }
 
     /// Ends the locks and delays that have expired.
     pub fn expire(&mut self, now: Mono) {
-        for first in self.firsts(|run| run.deadline().is_some_and(|at| at <= now)) {
-            let run = &self.runs[&first];
+        while let Some((first, run)) = self.next_expiring()
+            && run.deadline() <= Some(now)
+        {
             let next = match run.state {
                 State::Delayed { .. } => Some(State::Available),
                 _ => self.failed(run.count, now),
@@ -340,19 +371,21 @@ impl Deliveries {
     }
 
     pub fn archiving(&self) -> impl Iterator<Item = GivenUp> {
-        self.runs.iter().filter_map(|(first, run)| match run.state {
-            State::Archiving { is_rejected } => Some(GivenUp {
-                offsets: *first..run.end,
-                count: run.count,
-                is_rejected,
-            }),
-            _ => None,
-        })
+        self.runs
+            .of(Class::Archiving)
+            .filter_map(|(first, run)| match run.state {
+                State::Archiving { is_rejected } => Some(GivenUp {
+                    offsets: first..run.end,
+                    count: run.count,
+                    is_rejected,
+                }),
+                _ => None,
+            })
     }
 
     /// The dead letters of these records are committed.
     pub fn archived(&mut self, offsets: Range<Offset>) {
-        for first in self.isolate(offsets) {
+        for first in self.runs.isolate(offsets) {
             self.set(first, None);
         }
     }
@@ -371,8 +404,8 @@ impl Deliveries {
     fn delayed(&self, count: i16, now: Mono) -> State {
         let delay = millis(self.config.retry_backoff_ms) * (1 << (count.clamp(1, 31) - 1));
         match delay.min(millis(self.config.retry_backoff_max_ms)) {
-            Duration::ZERO => State::Available,
-            delay => State::Delayed { until: now + delay },
+            delay if count > 0 && !delay.is_zero() => State::Delayed { until: now + delay },
+            _ => State::Available,
         }
     }
 
@@ -390,93 +423,75 @@ impl Deliveries {
 
     /// Changes the state of a run; `None` completes it.
     fn set(&mut self, first: Offset, next: Option<State>) {
-        let Run { end, count, state } = self.runs.remove(&first).expect("callers name a run");
-        match (&state, &next) {
-            (_, None) => self.note(first..end, StateBatch::ACKNOWLEDGED, count),
-            (_, Some(State::Archiving { .. })) => {
-                self.note(first..end, StateBatch::ARCHIVING, count)
-            }
-            (State::Delayed { .. }, _) | (_, Some(State::Acquired { .. })) => {}
-            _ => self.note(first..end, StateBatch::AVAILABLE, count),
+        let run = self.runs.remove(first);
+        let stored = match (&run.state, &next) {
+            (_, None) => Some(StateBatch::ACKNOWLEDGED),
+            (_, Some(State::Archiving { .. })) => Some(StateBatch::ARCHIVING),
+            (State::Delayed { .. }, _) | (_, Some(State::Acquired { .. })) => None,
+            _ => Some(StateBatch::AVAILABLE),
+        };
+        if let Some(state) = stored {
+            self.note(first, &run, state);
         }
-        match next {
-            Some(state) => drop(self.runs.insert(first, Run { end, count, state })),
-            None => self.incomplete -= end - first,
+        if let Some(state) = next {
+            self.runs.insert(first, Run { state, ..run });
         }
     }
 
-    fn note(&mut self, offsets: Range<Offset>, delivery_state: i8, delivery_count: i16) {
-        self.changes.push(StateBatch {
-            first_offset: offsets.start,
-            last_offset: offsets.end - 1,
-            delivery_state,
-            delivery_count,
-        });
+    fn note(&mut self, first: Offset, run: &Run, state: i8) {
+        if let Some(admission) = &mut self.admission {
+            if state != StateBatch::AVAILABLE {
+                admission.note_end(first..run.end);
+            }
+            if run.due_at.is_some() {
+                return admission.note_open(first..run.end, state, run.count);
+            }
+        }
+        add_change(&mut self.changes, first..run.end, state, run.count);
     }
 
     /// Gives the new records before `end` a state.
     fn extend(&mut self, end: Offset, count: i16, state: State) {
-        if end <= self.end {
-            return;
+        if end > self.end {
+            self.runs.join(
+                self.end,
+                Run {
+                    end,
+                    count,
+                    state,
+                    due_at: None,
+                },
+            );
+            self.end = end;
         }
-        match self.runs.values_mut().next_back() {
-            Some(last) if (last.end, last.count, &last.state) == (self.end, count, &state) => {
-                last.end = end
-            }
-            _ => drop(self.runs.insert(self.end, Run { end, count, state })),
-        }
-        self.incomplete += end - self.end;
-        self.end = end;
     }
 
     fn firsts(&self, is_meant: impl Fn(&Run) -> bool) -> Vec<Offset> {
         self.runs
             .iter()
             .filter(|(_, run)| is_meant(run))
-            .map(|(first, _)| *first)
+            .map(|(first, _)| first)
             .collect()
-    }
-
-    fn overlapping(&self, offsets: Range<Offset>) -> impl Iterator<Item = (&Offset, &Run)> {
-        let before = self
-            .runs
-            .range(..offsets.start)
-            .next_back()
-            .filter(|(_, run)| run.end > offsets.start);
-        before
-            .into_iter()
-            .chain(self.runs.range(offsets.start..))
-            .take_while(move |(first, _)| **first < offsets.end)
-    }
-
-    /// Splits runs at both ends of a range, and returns the first offsets of those within it.
-    fn isolate(&mut self, offsets: Range<Offset>) -> Vec<Offset> {
-        for at in [offsets.start, offsets.end] {
-            if let Some((_, run)) = self.runs.range_mut(..at).next_back()
-                && run.end > at
-            {
-                let rest = run.clone();
-                run.end = at;
-                self.runs.insert(at, rest);
-            }
-        }
-        self.runs.range(offsets).map(|(first, _)| *first).collect()
     }
 }
 
-impl Run {
-    fn holder(&self) -> Option<&StrBytes> {
-        match &self.state {
-            State::Acquired { member, .. } => Some(member),
-            _ => None,
+fn add_change(changes: &mut Vec<StateBatch>, offsets: Range<Offset>, state: i8, count: i16) {
+    match changes.last_mut() {
+        Some(last)
+            if (
+                last.last_offset + 1,
+                last.delivery_state,
+                last.delivery_count,
+            ) == (offsets.start, state, count) =>
+        {
+            last.last_offset = offsets.end - 1
         }
-    }
-
-    fn deadline(&self) -> Option<Mono> {
-        match self.state {
-            State::Acquired { until, .. } | State::Delayed { until } => Some(until),
-            _ => None,
-        }
+        _ => changes.push(StateBatch {
+            first_offset: offsets.start,
+            last_offset: offsets.end - 1,
+            delivery_state: state,
+            delivery_count: count,
+        }),
     }
 }
 

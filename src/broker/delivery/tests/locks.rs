@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::deliveries::Deliveries;
-use super::demand::Demand;
+use crate::delivery::deliveries::Deliveries;
+use crate::delivery::demand::Demand;
 use klamm_base::config::{Overrides, Settings, ShareGroupConfig};
 use klamm_base::random::Random;
 use klamm_base::time::{Mono, millis};
@@ -95,7 +95,7 @@ impl World {
             .sum();
         assert!(total > 0 || !is_due, "a record waits for too long");
         assert!(total <= records || !is_strict);
-        assert!(self.deliveries.incomplete() < 20 + BATCH);
+        assert!(self.deliveries.in_flight() < 20 + BATCH);
         for range in acquired {
             assert!(
                 range.delivery_count < LIMIT || total == 1,
@@ -183,7 +183,9 @@ impl World {
         let start = self.deliveries.start();
         self.stored = combine(
             start,
-            self.stored.iter().chain(&self.deliveries.take_changes()),
+            self.stored
+                .iter()
+                .chain(&self.deliveries.take_changes().batches),
         );
         self.deliveries = Deliveries::load(
             self.deliveries.config.clone(),
