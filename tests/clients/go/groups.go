@@ -16,6 +16,7 @@ var groups = []Promise{
 	{name: "group-848-kill9", needs: "consumer-groups-848", check: consumerGroupKilled},
 	{name: "share-group", needs: "share-groups", check: shareGroup},
 	{name: "share-group-kill9", needs: "share-groups", check: shareGroupKilled},
+	{name: "share-jobs-kill9", needs: "jobs", check: jobsKilled},
 	{name: "static-member", check: staticMember},
 }
 

@@ -30,6 +30,7 @@ func (s *shopify) Lacks(promise string) string {
 		"group-848-rebalance": "sarama has no KIP-848 groups",
 		"group-848-kill9":     "sarama has no KIP-848 groups",
 		"share-group-kill9":   "sarama has no share groups",
+		"share-jobs-kill9":    "sarama has no share groups",
 		"share-group":         "sarama has no share groups",
 		"fetch-sessions":      "sarama reads without fetch sessions",
 		"admin-producers":     "sarama has no DescribeProducers",

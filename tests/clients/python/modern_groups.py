@@ -1,8 +1,9 @@
 """Consumer groups (KIP-848) and share groups. Of Python's clients, only librdkafka has them."""
 
+import time
 from functools import partial
 
-from confluent_kafka import AcknowledgeType, ShareConsumer
+from confluent_kafka import AcknowledgeType, Producer, ShareConsumer
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 from groups import Member, rebalance, shared
 from reading import made, numbers
@@ -18,13 +19,14 @@ def send(client, topic, first):
     producer.close()
 
 
-def worker(client, topic):
+def worker(client, topic, *configs):
     """The only member of a new share group, which begins at the first record."""
     group = unique("shared")
-    earliest = ConfigEntry(
-        "share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET
-    )
-    resource = ConfigResource(ResourceType.GROUP, group, incremental_configs=[earliest])
+    entries = [
+        ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
+        for name, value in [("share.auto.offset.reset", "earliest"), *configs]
+    ]
+    resource = ConfigResource(ResourceType.GROUP, group, incremental_configs=entries)
     client.admin.incremental_alter_configs([resource])[resource].result(30)
     consumer = ShareConsumer(
         {
@@ -91,6 +93,40 @@ def share_group_killed(client):
     consumer.close()
 
 
+def jobs_killed(client):
+    """Every fifth number is scheduled. The others have their remainder as key."""
+    topic = made(client, "jobs", configs={"delivery.delay.max.ms": "60000"})
+    consumer = worker(client, topic, ("share.delivery.order", "key"))
+    total, received, accepted = 100 * (NODES + 1), set(), set()
+    due = {number: int(time.time() * 1000) + 30 * number for number in range(0, total, 5)}
+    producer = Producer({"bootstrap.servers": client.bootstrap, "compression.type": "lz4", "enable.idempotence": True})
+    for number in range(total):
+        headers = {"klamm.deliver.at": str(due[number])} if number in due else {}
+        producer.produce(topic, str(number), str(number % 5), headers=headers)
+    equal(0, producer.flush(30), "unsent records")
+
+    def work():
+        before = set(accepted)
+        for message in (it for it in consumer.poll(0.2) if not it.error()):
+            number = int(message.value())
+            if number in due:
+                assert time.time() * 1000 >= due[number], f"{number} is early"
+            else:
+                assert number < 5 or number - 5 in before, f"{number} has overtaken"
+                assert number + 5 not in received, f"{number} was overtaken"
+            if number % 7 == 0 and number not in received:
+                consumer.acknowledge(message, AcknowledgeType.RELEASE)
+            else:
+                consumer.acknowledge(message, AcknowledgeType.ACCEPT)
+                accepted.add(number)
+            received.add(number)
+        consumer.commit_sync()
+        return len(accepted)
+
+    between_kills(lambda first: eventually("jobs are accepted", lambda: work() >= first + 100))
+    consumer.close()
+
+
 def consumer_group_killed(client):
     """Two members read all records, without a rebalance."""
     topic, group, seen = made(client, "modern", 2), unique("modern"), set()
@@ -114,5 +150,7 @@ PROMISES = {
     "group-848-kill9": consumer_group_killed,
     "share-group": share_group,
     "share-group-kill9": share_group_killed,
+    "share-jobs-kill9": jobs_killed,
 }
 NEEDS = {name: "consumer-groups-848" if "848" in name else "share-groups" for name in PROMISES}
+NEEDS["share-jobs-kill9"] = "jobs"

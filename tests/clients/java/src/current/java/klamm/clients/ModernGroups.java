@@ -19,6 +19,7 @@ import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.consumer.AcknowledgeType;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
+import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.GroupType;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.config.ConfigResource;
@@ -38,6 +39,7 @@ final class ModernGroups {
         suite.needs("consumer-groups-848", "group-848-kill9", ModernGroups::consumerGroupKilled);
         suite.needs("share-groups", "share-group", ModernGroups::share);
         suite.needs("share-groups", "share-group-kill9", ModernGroups::shareGroupKilled);
+        suite.needs("jobs", "share-jobs-kill9", ModernGroups::jobsKilled);
     }
 
     private static void describe() throws Exception {
@@ -91,11 +93,12 @@ final class ModernGroups {
     }
 
     /** The only member of a new share group, which begins at the first record. */
-    private static KafkaShareConsumer<String, String> worker(String topic) throws Exception {
+    private static KafkaShareConsumer<String, String> worker(String topic, String... configs) throws Exception {
         String group = Cluster.unique("shared");
         try (Admin admin = Cluster.admin()) {
-            Collection<AlterConfigOp> ops = List.of(
-                new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET));
+            Collection<AlterConfigOp> ops = new ArrayList<>();
+            ops.add(new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET));
+            Cluster.map(configs).forEach((name, value) -> ops.add(new AlterConfigOp(new ConfigEntry(name, value), AlterConfigOp.OpType.SET)));
             get(admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, group), ops)).all());
         }
         var properties = Cluster.properties("group.id", group, "share.acknowledgement.mode", "explicit");
@@ -124,6 +127,51 @@ final class ModernGroups {
                 received.addAll(values);
                 return received.size() == total;
             });
+        }
+    }
+
+    /** Every fifth number is scheduled. The others have their remainder as key. */
+    private static void jobsKilled() throws Exception {
+        String topic = topic("jobs", 1, "delivery.delay.max.ms", "60000");
+        long start = System.currentTimeMillis();
+        try (var producer = Cluster.producer("compression.type", "gzip")) {
+            for (int number = 0; number < 100 * (Cluster.NODES + 1); number++) {
+                var job = new ProducerRecord<>(topic, "" + number % 5, "" + number);
+                if (number % 5 == 0) {
+                    job.headers().add("klamm.deliver.at", Cluster.utf8("" + (start + 30 * number)));
+                }
+                producer.send(job);
+            }
+        }
+        Set<Integer> received = new HashSet<>();
+        Set<Integer> accepted = new HashSet<>();
+        try (var consumer = worker(topic, "share.delivery.order", "key")) {
+            for (int kills = 0; kills <= Cluster.NODES; kills++) {
+                if (kills > 0) {
+                    Cluster.control("kill9");
+                    Cluster.control("start");
+                }
+                int total = 100 * (kills + 1);
+                Expect.eventually("jobs are accepted", () -> {
+                    Set<Integer> before = Set.copyOf(accepted);
+                    for (ConsumerRecord<String, String> record : consumer.poll(Duration.ofMillis(200))) {
+                        int number = Integer.parseInt(record.value());
+                        if (number % 5 == 0) {
+                            Expect.isTrue(System.currentTimeMillis() >= start + 30 * number, number + " must not be early");
+                        } else {
+                            Expect.isTrue((number < 5 || before.contains(number - 5)) && !received.contains(number + 5), number + " must be in order");
+                        }
+                        if (received.add(number) && number % 7 == 0) {
+                            consumer.acknowledge(record, AcknowledgeType.RELEASE);
+                        } else {
+                            consumer.acknowledge(record, AcknowledgeType.ACCEPT);
+                            accepted.add(number);
+                        }
+                    }
+                    consumer.commitSync();
+                    return accepted.size() >= total;
+                });
+            }
         }
     }
 
