@@ -10,15 +10,19 @@ use serde_json::{Value, json};
 
 use super::share::{DEAD_LETTERS, assert_prints, dead_letters, klamm, member};
 use crate::cli::terminal::Terminal;
-use crate::support::Client;
 use crate::http::client::Http;
-use crate::support::process::BrokerProcess;
+use crate::support::Client;
+use crate::support::process::{BrokerProcess, own_port};
 use crate::support::share::{ACCEPT, REJECT, RELEASE, create_group};
 use crate::support::waiting::eventually;
 
 const BY_KEY: &str = "share.delivery.order=key";
 const DELAYS: &[(&str, &str)] = &[("delivery.delay.max.ms", "7200000")];
 const HOUR: i64 = 3_600_000;
+
+thread_local! {
+    static METRICS_PORT: u16 = own_port();
+}
 
 #[derive(Clone, Copy)]
 enum Job {
@@ -51,7 +55,11 @@ fn batch(codec: Codec, jobs: &[Job], value_bytes: usize) -> Bytes {
 }
 
 fn queue(topic: &[(&str, &str)], group: &[&str]) -> BrokerProcess {
-    let broker = BrokerProcess::start(&["errors.deadletterqueue.auto.create.topics.enable=true"]);
+    let http = format!("http.listener=127.0.0.1:{}", METRICS_PORT.with(|it| *it));
+    let broker = BrokerProcess::start(&[
+        &http,
+        "errors.deadletterqueue.auto.create.topics.enable=true",
+    ]);
     Client::connect(broker.address()).create_topic("jobs", topic);
     create_group(broker.address(), "jobs", group);
     broker
@@ -79,8 +87,10 @@ fn wait_for_row(broker: &BrokerProcess, expected: Value) {
 }
 
 #[track_caller]
-fn assert_metric(broker: &BrokerProcess, line: &str) {
-    let all = Http::to(broker.address()).get("/metrics").body;
+fn assert_metric(line: &str) {
+    let all = Http::to(([127, 0, 0, 1], METRICS_PORT.with(|it| *it)).into())
+        .get("/metrics")
+        .body;
     assert!(all.lines().any(|it| it == line), "{line} is not in {all}");
 }
 
@@ -130,12 +140,8 @@ fn one_record_of_a_key_is_in_work_through_retries_and_a_kill() {
         &broker,
         json!({"lag": 7, "waiting_for_key": 3, "blocking_offset": 0}),
     );
+    assert_metric(r#"klamm_sharegroup_waiting_for_key{group="workers",topic="jobs"} 3"#);
     assert_metric(
-        &broker,
-        r#"klamm_sharegroup_waiting_for_key{group="workers",topic="jobs"} 3"#,
-    );
-    assert_metric(
-        &broker,
         r#"klamm_sharegroup_blocking_offset{group="workers",topic="jobs",partition="0"} 0"#,
     );
     one.acknowledge(&[(0, RELEASE), (2, ACCEPT), (4, ACCEPT), (5, ACCEPT)])
@@ -223,14 +229,8 @@ fn scheduled_records_wait_through_a_kill_and_are_in_nobodys_way() {
         &broker,
         json!({"current_offset": 0, "lag": 0, "lag_seconds": 0, "scheduled": 25_001}),
     );
-    assert_metric(
-        &broker,
-        r#"klamm_sharegroup_scheduled{group="workers",topic="jobs"} 25001"#,
-    );
-    assert_metric(
-        &broker,
-        r#"klamm_sharegroup_lag{group="workers",topic="jobs"} 0"#,
-    );
+    assert_metric(r#"klamm_sharegroup_scheduled{group="workers",topic="jobs"} 25001"#);
+    assert_metric(r#"klamm_sharegroup_lag{group="workers",topic="jobs"} 0"#);
     assert_prints(
         &broker,
         "group describe workers",
@@ -259,7 +259,7 @@ fn deleted_scheduled_records_are_reported_also_after_a_restart() {
             .unwrap();
         assert_eq!(worker.fetch(9, 0), Ok(vec![]));
         wait_for_row(&broker, json!({"scheduled": 1, "current_offset": 2}));
-        assert_metric(&broker, "klamm_sharegroup_lost_scheduled_records_total 2");
+        assert_metric("klamm_sharegroup_lost_scheduled_records_total 2");
         let at = Terminal::of(broker.bootstrap());
         eventually("a finding", || {
             at.run("doctor")

@@ -37,6 +37,7 @@ var (
 	loads = map[string]func(load) figures{
 		"synced": synced, "commits": commits, "queue": queue, "settle": settle,
 		"transaction": transaction, "offset-commit": offsetCommit, "at-follower": atFollower,
+		"slow-jobs": slowJobs, "distinct-keys": distinctKeys, "ten-keys": tenKeys, "due": due,
 	}
 )
 

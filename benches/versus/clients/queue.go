@@ -8,6 +8,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/redis/go-redis/v9"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -56,27 +57,44 @@ func (l load) drain(records int, fill func(records int) func(client int) worker)
 
 func (l load) shareGroup(records int) func(int) worker {
 	l.createTopic(1, 1, nil)
-	producer := l.kafka(kgo.ProducerBatchMaxBytes(int32(portion*(len(value)+10))), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	get(producer.Request(ctx, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+	l.fill(records, func(int) *kgo.Record { return &kgo.Record{Value: value} })
+	return func(int) worker { return l.shareWorker(portion, func(*kgo.Record) {}) }
+}
+
+func (l load) configureGroup(name, value string) {
+	admin := l.kafka()
+	defer admin.Close()
+	request := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
 		ResourceName: l.name,
-		Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.auto.offset.reset", Value: new("earliest")}},
-	}}}))
-	for range records {
-		producer.Produce(ctx, &kgo.Record{Value: value}, func(_ *kgo.Record, err error) { check(err) })
+		Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
+	}}}
+	check(kerr.ErrorForCode(get(request.RequestWith(ctx, admin)).Resources[0].ErrorCode))
+}
+
+// fill writes batches of about one portion, and lets the share group begin with the first.
+func (l load) fill(records int, record func(number int) *kgo.Record) {
+	l.configureGroup("share.auto.offset.reset", "earliest")
+	size := len(record(0).Key) + len(record(0).Value) + 10
+	producer := l.kafka(kgo.ProducerBatchMaxBytes(int32(portion*size)), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	defer producer.Close()
+	for number := range records {
+		producer.Produce(ctx, record(number), func(_ *kgo.Record, err error) { check(err) })
 	}
 	check(producer.Flush(ctx))
-	return func(int) worker {
-		confirmed := kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) { check(results.Error()) })
-		// With the default of 50 MiB, Kafka is much slower.
-		small := kgo.FetchMaxBytes(64 << 10)
-		consumer := l.kafka(kgo.ShareGroup(l.name), kgo.ConsumeTopics(l.name), kgo.ShareMaxRecords(portion), small, confirmed)
-		return func(running context.Context) int {
-			fetches := consumer.PollFetches(running)
-			consumer.MarkAcks(kgo.AckAccept)
-			check(consumer.FlushAcks(ctx))
-			return fetches.NumRecords()
-		}
+}
+
+func (l load) shareWorker(records int32, work func(*kgo.Record), options ...kgo.Opt) worker {
+	confirmed := kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) { check(results.Error()) })
+	// With the default of 50 MiB, Kafka is much slower.
+	small := kgo.FetchMaxBytes(64 << 10)
+	consumer := l.kafka(append(options, kgo.ShareGroup(l.name), kgo.ConsumeTopics(l.name), kgo.ShareMaxRecords(records), small, confirmed)...)
+	return func(running context.Context) int {
+		fetches := consumer.PollFetches(running)
+		fetches.EachRecord(work)
+		consumer.MarkAcks(kgo.AckAccept)
+		check(consumer.FlushAcks(ctx))
+		return fetches.NumRecords()
 	}
 }
 

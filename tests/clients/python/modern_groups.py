@@ -99,7 +99,13 @@ def jobs_killed(client):
     consumer = worker(client, topic, ("share.delivery.order", "key"))
     total, received, accepted = 100 * (NODES + 1), set(), set()
     due = {number: int(time.time() * 1000) + 30 * number for number in range(0, total, 5)}
-    producer = Producer({"bootstrap.servers": client.bootstrap, "compression.type": "lz4", "enable.idempotence": True})
+    producer = Producer(
+        {
+            "bootstrap.servers": client.bootstrap,
+            "compression.type": "lz4",
+            "enable.idempotence": True,
+        }
+    )
     for number in range(total):
         headers = {"klamm.deliver.at": str(due[number])} if number in due else {}
         producer.produce(topic, str(number), str(number % 5), headers=headers)

@@ -293,7 +293,9 @@ fn run(seed: u64, config: &Arc<ShareGroupConfig>) -> Verdict {
                 late.map(|write| world.ask(WRITE, write));
             }
             6..20 if has_mishaps => world.produce(random),
-20..35 => world.write(&mut leader).unwrap_or_else(|_| leader = world.load(config, random)),
+            20..35 => world
+                .write(&mut leader)
+                .unwrap_or_else(|_| leader = world.load(config, random)),
             35..45 => world.wait(&mut leader.deliveries)?,
             _ if !leader.has_written => {}
             45..65 => world.scan(
