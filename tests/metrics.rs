@@ -290,6 +290,13 @@ const ONLY_IF_UNKNOWN: &str = "klamm_consumergroup_unknown_partitions";
 /// Metrics with this prefix have a series for each follower; see `tests/cluster/progress.rs`.
 const ONLY_WITH_FOLLOWERS: &str = "klamm_follower_";
 
+/// `tests/every_api/jobs.rs` checks them.
+const ONLY_WITH_JOBS: [&str; 3] = [
+    "klamm_sharegroup_blocking_offset",
+    "klamm_sharegroup_scheduled",
+    "klamm_sharegroup_waiting_for_key",
+];
+
 /// Names in the tables of the page.
 fn documented() -> BTreeSet<String> {
     let page =
@@ -336,7 +343,7 @@ fn exported_metrics_are_the_documented_ones() {
     let documented = documented();
     let missing: Vec<_> = documented
         .difference(&exported)
-        .filter(|name| *name != ONLY_IF_UNKNOWN)
+        .filter(|name| *name != ONLY_IF_UNKNOWN && !ONLY_WITH_JOBS.contains(&name.as_str()))
         .filter(|name| *name != ONLY_WITH_TLS && !name.starts_with(ONLY_WITH_FOLLOWERS))
         .collect();
     assert!(
