@@ -24,8 +24,9 @@ type franz struct {
 
 // newKgo makes a client that survives kills. By default, franz-go takes a connection that ends before its first answer for
 // a missing login, and gives up.
+// A member without partitions calls a dead coordinator until its next metadata refresh (docs/works-with.md).
 func newKgo(options ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append(options, kgo.AlwaysRetryEOF())...)
+	return kgo.NewClient(append(options, kgo.AlwaysRetryEOF(), kgo.MetadataMaxAge(5*time.Second))...)
 }
 
 func newFranz(bootstrap string) Client {
