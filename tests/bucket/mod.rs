@@ -3,6 +3,7 @@
 //! Numbers in comments are those of reported failures, in Kafka's issues or Redpanda's (RP).
 
 mod explanations;
+mod jobs;
 mod mock;
 mod objects;
 mod points;

@@ -65,6 +65,23 @@ scenario("the dead letters of a share group are listed and produced again", asyn
 });
 
 scenario(
+  "a share group shows its scheduled messages, and the one that blocks a key",
+  withNode(async (own, user) => {
+    own.shell(`klamm topic create jobs --config delivery.delay.max.ms=2d &&
+      klamm config alter --group workers -a share.delivery.order=key &&
+      echo later | klamm produce jobs --deliver-in 1d &&
+      printf 'a:stuck\\na:next\\na:last\\n' | klamm produce jobs -K : &&
+      klamm consume jobs --share-group workers --from-beginning --release --max-messages 1`);
+    await user.open("queues", own.url);
+    await user.click("workers", "link");
+    await user.seesColumn("Partitions", "Scheduled", ["1"]);
+    await user.seesColumn("Partitions", "Waiting for their key", ["2 behind offset 1"]);
+    await user.click("behind offset 1", "link");
+    await user.sees("stuck");
+  }),
+);
+
+scenario(
   "skipping passes the first message that exists, not the committed offset",
   withNode(async (own, user) => {
     own.fill(

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use klamm_base::ErrorCode;
 use klamm_base::time::Clock;
-use klamm_protocol::record::builder::BatchBuilder;
+use klamm_protocol::record::builder::{BatchBuilder, Producer};
 use klamm_protocol::record::compression::Codec;
 use klamm_protocol::record::owned::decode;
 use serde_json::{Value, json};
@@ -15,6 +15,7 @@ use crate::support::Client;
 use crate::support::process::{BrokerProcess, own_port};
 use crate::support::share::{ACCEPT, REJECT, RELEASE, create_group};
 use crate::support::waiting::eventually;
+use crate::transactions::by_hand::{Speaks, Txn, patiently};
 
 const BY_KEY: &str = "share.delivery.order=key";
 const DELAYS: &[(&str, &str)] = &[("delivery.delay.max.ms", "7200000")];
@@ -37,6 +38,10 @@ fn now() -> i64 {
 }
 
 fn batch(codec: Codec, jobs: &[Job], value_bytes: usize) -> Bytes {
+    builder(codec, jobs, value_bytes).build()
+}
+
+fn builder(codec: Codec, jobs: &[Job], value_bytes: usize) -> BatchBuilder {
     let mut batch = BatchBuilder::new(codec);
     let mut random = klamm_base::random::Random(1);
     for job in jobs {
@@ -51,13 +56,17 @@ fn batch(codec: Codec, jobs: &[Job], value_bytes: usize) -> Bytes {
             .map(|it| (&b"klamm.deliver.at"[..], Some(it.as_bytes())));
         batch.push(now(), key, Some(&value), header);
     }
-    batch.build()
+    batch
 }
 
 fn queue(topic: &[(&str, &str)], group: &[&str]) -> BrokerProcess {
     let http = format!("http.listener=127.0.0.1:{}", METRICS_PORT.with(|it| *it));
     let broker = BrokerProcess::start(&[
         &http,
+        "log.retention.check.interval.ms=100",
+        "offsets.topic.num.partitions=1",
+        "transaction.state.log.num.partitions=1",
+        "share.coordinator.state.topic.num.partitions=1",
         "errors.deadletterqueue.auto.create.topics.enable=true",
     ]);
     Client::connect(broker.address()).create_topic("jobs", topic);
@@ -86,12 +95,15 @@ fn wait_for_row(broker: &BrokerProcess, expected: Value) {
     });
 }
 
-#[track_caller]
-fn assert_metric(line: &str) {
-    let all = Http::to(([127, 0, 0, 1], METRICS_PORT.with(|it| *it)).into())
-        .get("/metrics")
-        .body;
-    assert!(all.lines().any(|it| it == line), "{line} is not in {all}");
+fn wait_for_metric(line: &str) {
+    let http = Http::to(([127, 0, 0, 1], METRICS_PORT.with(|it| *it)).into());
+    eventually(line, || {
+        http.get("/metrics")
+            .body
+            .lines()
+            .any(|it| it == line)
+            .then_some(())
+    });
 }
 
 #[test]
@@ -140,8 +152,8 @@ fn one_record_of_a_key_is_in_work_through_retries_and_a_kill() {
         &broker,
         json!({"lag": 7, "waiting_for_key": 3, "blocking_offset": 0}),
     );
-    assert_metric(r#"klamm_sharegroup_waiting_for_key{group="workers",topic="jobs"} 3"#);
-    assert_metric(
+    wait_for_metric(r#"klamm_sharegroup_waiting_for_key{group="workers",topic="jobs"} 3"#);
+    wait_for_metric(
         r#"klamm_sharegroup_blocking_offset{group="workers",topic="jobs",partition="0"} 0"#,
     );
     one.acknowledge(&[(0, RELEASE), (2, ACCEPT), (4, ACCEPT), (5, ACCEPT)])
@@ -229,8 +241,8 @@ fn scheduled_records_wait_through_a_kill_and_are_in_nobodys_way() {
         &broker,
         json!({"current_offset": 0, "lag": 0, "lag_seconds": 0, "scheduled": 25_001}),
     );
-    assert_metric(r#"klamm_sharegroup_scheduled{group="workers",topic="jobs"} 25001"#);
-    assert_metric(r#"klamm_sharegroup_lag{group="workers",topic="jobs"} 0"#);
+    wait_for_metric(r#"klamm_sharegroup_scheduled{group="workers",topic="jobs"} 25001"#);
+    wait_for_metric(r#"klamm_sharegroup_lag{group="workers",topic="jobs"} 0"#);
     assert_prints(
         &broker,
         "group describe workers",
@@ -240,6 +252,66 @@ fn scheduled_records_wait_through_a_kill_and_are_in_nobodys_way() {
     klamm(&broker, "topic alter jobs --config delivery.delay.max.ms=0");
     send(&broker, &[At(now() + 1)]);
     assert_eq!(worker.take(9), [(25_003, 1)]);
+}
+
+#[test]
+fn aborted_records_hold_no_key_and_are_not_scheduled() {
+    let mut broker = queue(DELAYS, &[BY_KEY, "share.isolation.level=read_committed"]);
+    let mut client = Client::connect(broker.address());
+    let mut txn = Txn::init(&mut client, "writer", Speaks::V2);
+    let mut worker = member(&broker);
+    send(&broker, &[At(now() + HOUR)]);
+    for commits in [false, true] {
+        let mut jobs = builder(
+            Codec::Lz4,
+            &[Key("a"), At(now() + HOUR), At(now() + 1000)],
+            0,
+        );
+        jobs.transactional = true;
+        jobs.producer = Producer {
+            id: txn.producer_id,
+            epoch: txn.epoch,
+            base_sequence: 0,
+        };
+        let jobs = jobs.build();
+        patiently(|| txn.produce_as(&mut client, 12, "jobs", 0, jobs.clone())).unwrap();
+        assert_eq!(worker.fetch(9, 100), Ok(vec![]));
+        txn.end(&mut client, commits);
+    }
+    assert_eq!(worker.take(1), [(5, 1)]);
+    worker.acknowledge(&[(5, ACCEPT)]).unwrap();
+    broker.kill();
+    broker.start_again();
+    let mut worker = member(&broker);
+    assert_eq!(worker.take(9), [(7, 1)]);
+    worker.acknowledge(&[(7, ACCEPT)]).unwrap();
+    wait_for_row(&broker, json!({"lag": 0, "scheduled": 2}));
+}
+
+#[test]
+fn record_that_becomes_due_without_workers_is_lag() {
+    let mut broker = queue(DELAYS, &[]);
+    send(&broker, &[At(now() + 1000), Plain]);
+    let mut worker = member(&broker);
+    while !worker.take(9).contains(&(1, 1)) {}
+    worker.acknowledge(&[(1, ACCEPT)]).unwrap();
+    broker.kill();
+    broker.start_again();
+    wait_for_row(&broker, json!({"lag": 1, "scheduled": 0}));
+}
+
+#[test]
+fn scheduled_records_that_a_lower_default_deletes_are_reported() {
+    let broker = queue(DELAYS, &[]);
+    send(&broker, &[At(now() + HOUR); 3]);
+    assert_eq!(member(&broker).fetch(9, 0), Ok(vec![]));
+    wait_for_row(&broker, json!({"scheduled": 3}));
+    klamm(
+        &broker,
+        "config alter --broker-defaults -a log.retention.ms=1 --yes",
+    );
+    wait_for_row(&broker, json!({"scheduled": 0}));
+    wait_for_metric("klamm_sharegroup_lost_scheduled_records_total 3");
 }
 
 #[test]
@@ -259,7 +331,7 @@ fn deleted_scheduled_records_are_reported_also_after_a_restart() {
             .unwrap();
         assert_eq!(worker.fetch(9, 0), Ok(vec![]));
         wait_for_row(&broker, json!({"scheduled": 1, "current_offset": 2}));
-        assert_metric("klamm_sharegroup_lost_scheduled_records_total 2");
+        wait_for_metric("klamm_sharegroup_lost_scheduled_records_total 2");
         let at = Terminal::of(broker.bootstrap());
         eventually("a finding", || {
             at.run("doctor")

@@ -11,6 +11,7 @@ mod every_version;
 mod fetch;
 mod jobs;
 mod log_moves;
+pub mod moved_jobs;
 mod redrive;
 mod replicas;
 mod retries;

@@ -1,6 +1,7 @@
 //! A forced promotion and the way back lose nothing that was copied.
 
 use super::*;
+use crate::every_api::moved_jobs;
 use crate::support::process::Launch;
 use crate::transactions::by_hand::{Speaks, Txn, patiently, read_committed};
 
@@ -248,4 +249,15 @@ fn a_group_skips_nothing_if_a_new_copy_is_promoted_by_force() {
         target.at.ok("consume t --group g --exit-at-end"),
         "x\ny\nz\n"
     );
+}
+
+#[test]
+fn promoted_queue_keeps_its_order_and_schedule() {
+    let [source, target] = [(); 2].map(|()| Site::start(&[]));
+    source.at.ok(moved_jobs::CREATE_TOPIC);
+    moved_jobs::begin(&source.at);
+    target.at.ok(moved_jobs::ORDER_BY_KEY);
+    target.link(&source, "");
+    target.at.ok("link promote old --quiet-for 0");
+    moved_jobs::assert_continues(&target.at);
 }

@@ -112,6 +112,19 @@ fn default_of_a_stopped_node_still_applies() {
 }
 
 #[test]
+fn order_and_delays_are_refused_while_an_old_node_could_lead() {
+    let dir = unpack("3a4fe06/cluster.tar.gz");
+    let cluster = start(&dir, &[("2", &[]), ("3", &[])]);
+    for line in [
+        "config alter --group workers -a share.delivery.order=key",
+        "topic alter default --config delivery.delay.max.ms=1h",
+        "topic create new --replication-factor 1 --config delivery.delay.max.ms=1h",
+    ] {
+        Terminal::of(cluster.bootstrap()).fails(1, line, &["Upgrade all nodes first"]);
+    }
+}
+
+#[test]
 fn followers_fetch_until_the_last_node_is_upgraded_and_then_use_streams() {
     let dir = unpack("3a4fe06/cluster.tar.gz");
     let mut cluster = start(&dir, &[("2", &[]), ("3", &[])]);

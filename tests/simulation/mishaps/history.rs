@@ -110,6 +110,8 @@ pub struct Delivery {
     pub group: &'static str,
     pub id: RecordId,
     pub offset: Offset,
+    /// When the fetch was sent.
+    pub asked: Time,
     pub received: Time,
     /// `None` unless the worker has sent an acceptance.
     pub accepted: Option<Span>,

@@ -29,6 +29,7 @@ pub fn plans() -> Vec<(Bug, Expected, Plan)> {
         plans_of_one_cluster(),
         plans_with_link(),
         plans_with_bucket(),
+        plans_with_jobs(),
     ]
     .concat()
 }
@@ -313,6 +314,49 @@ fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
                     &[Pause(1), Wait(1000), Heal, Pause(2), Wait(1000)],
                 ],
             ),
+        ),
+    ]
+}
+
+fn plans_with_jobs() -> Vec<(Bug, Expected, Plan)> {
+    let thrice = |steps: &[Step]| {
+        plan(
+            1,
+            Flush::OnAck,
+            &[Workload::ShareGroup, Workload::Jobs],
+            &[steps; 3],
+        )
+    };
+    let restarts = [
+        Wait(1000),
+        Kill(0),
+        Start(0),
+        Serve,
+        Kill(0),
+        Wait(2000),
+        Heal,
+    ];
+    vec![
+        (
+            Bug::KeyFreedEarly,
+            Expected(&["workers got job * and then the earlier one"]),
+            thrice(&[
+                Serve,
+                Step::Hang(0, Hang::RecordSyncs),
+                Wait(500),
+                PowerOff(0),
+                Heal,
+            ]),
+        ),
+        (
+            Bug::ClockChoosesPath,
+            Expected(&["workers got job * again after its acceptance"]),
+            thrice(&restarts),
+        ),
+        (
+            Bug::CursorMovesInRefill,
+            Expected(&["the share group workers gets all records: not the one"]),
+            thrice(&restarts),
         ),
     ]
 }

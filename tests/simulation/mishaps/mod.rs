@@ -13,6 +13,7 @@
 //! | `MISHAPS_TWICE=1` | runs each seed again with a log, and compares the traces |
 //! | `MISHAPS_LINKS=1` | only the seeds with a link among them |
 //! | `MISHAPS_BUCKETS=1` | only those with a bucket |
+//! | `MISHAPS_JOBS=1` | only those whose share group has order by key and delivery times |
 //! | `MISHAPS_ONLY=Wipe,PowerAll` | only these [mishaps](generator::Mishap) |
 //! | `MISHAPS_PLAN='{…}'` | this plan, as a failure prints it; with `MISHAPS` once for each seed |
 //! | `MISHAPS_BUG=DamageStays` | with this deliberate bug |
@@ -75,9 +76,11 @@ fn seeds() {
     let bug = variants("MISHAPS_BUG").map(|bugs| bugs[0]);
     let only_links = is_set("MISHAPS_LINKS");
     let only_buckets = is_set("MISHAPS_BUCKETS");
+    let only_jobs = is_set("MISHAPS_JOBS");
     let is_wanted = |seed: &u64| {
         (!only_links || generator::link::is_linked(*seed))
             && (!only_buckets || generator::has_bucket(*seed))
+            && (!only_jobs || generator::plan(*seed, &allowed).has(plan::Workload::Jobs))
     };
     assert_plans_pass(bug, |n| {
         let seed = match range.clone() {

@@ -166,7 +166,7 @@ pub enum Workload {
     Deletions,
     Group,
     ShareGroup,
-    /// The share group has order by key, and some of its records are scheduled.
+    /// The share group has a second worker and order by key, and some of its records are scheduled.
     Jobs,
     /// Changes of the configuration of a topic.
     Settings,

@@ -106,6 +106,15 @@ pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
     if plan.has(Workload::Jobs) {
         for group in [SHARE_GROUP, LATE_SHARE_GROUP] {
             configure(client, node, (GROUP, group), "share.delivery.order", "key").await?;
+            // The judge knows no records that are given up.
+            configure(
+                client,
+                node,
+                (GROUP, group),
+                "share.delivery.count.limit",
+                "10",
+            )
+            .await?;
         }
     }
     configure(client, node, (GROUP, LATE_SHARE_GROUP), reset, "earliest").await?;

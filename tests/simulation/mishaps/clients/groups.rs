@@ -201,6 +201,7 @@ impl ShareMember {
                         group: self.group,
                         id,
                         offset,
+                        asked: from,
                         received: recorder.now(),
                         accepted: None,
                     });

@@ -170,7 +170,6 @@ impl Clients {
             // Other clients do this.
             Workload::FollowerReads
             | Workload::Bursts
-            | Workload::Jobs
             | Workload::LongTransactions
             | Workload::ForwardedWrites => {}
             Workload::Application => {
@@ -217,7 +216,7 @@ impl Clients {
                 let round = async move |client: &mut Client| member.round(client).await;
                 self.add(name, 250, round);
             }
-            Workload::ShareGroup => {
+            Workload::ShareGroup | Workload::Jobs => {
                 let mut member = ShareMember::of(SHARE_GROUP, plan);
                 let round = async move |client: &mut Client| member.round(client).await;
                 self.add(name, 200, round);

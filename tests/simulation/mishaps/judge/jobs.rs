@@ -12,28 +12,36 @@ impl Judge<'_> {
         if !self.plan.has(Workload::Jobs) {
             return;
         }
-        let mut last_of_record = BTreeMap::new();
+        let mut by_record: BTreeMap<_, Vec<&Delivery>> = BTreeMap::new();
+        for it in &self.history.deliveries {
+            by_record
+                .entry((it.group, it.offset, it.id))
+                .or_default()
+                .push(it);
+        }
         let mut last_of_key = BTreeMap::new();
-        for delivery in &self.history.deliveries {
-            let &Delivery {
-                group, id, offset, ..
-            } = delivery;
+        for (&(group, offset, id), deliveries) in &by_record {
             let of_job = match Job::of(id) {
-                Job::DelayMs(delay) => self.early(delivery, delay),
+                Job::DelayMs(delay) => self.early(deliveries[0], delay),
                 Job::Key(key) => last_of_key
-                    .insert((group, key), delivery)
-                    .and_then(|last| self.out_of_order(last, delivery)),
+                    .insert((group, key), deliveries)
+                    .and_then(|earlier| self.out_of_order(earlier, deliveries[0])),
             };
-            let confirmed = last_of_record
-                .insert((group, id, offset), delivery)
-                .filter(|last| last.accepted.is_some_and(|it| it.until.is_some()));
-            let repeated = confirmed.filter(|_| !self.may_be_forgotten(delivery, delivery));
-            let repeated = repeated.map(|_| "again after its acceptance was confirmed".to_owned());
-            for how in of_job.into_iter().chain(repeated) {
+            for how in of_job.into_iter().chain(self.repeated(deliveries)) {
                 self.violations
                     .push(format!("{group} got job {id} at {offset} {how}"));
             }
         }
+    }
+
+    fn repeated(&self, deliveries: &[&Delivery]) -> Option<String> {
+        let confirmed = deliveries
+            .iter()
+            .filter_map(|it| it.accepted?.until)
+            .min()?;
+        let again = deliveries.iter().find(|it| it.asked >= confirmed)?;
+        (!self.may_be_forgotten(again, again))
+            .then(|| "again after its acceptance was confirmed".to_owned())
     }
 
     fn early(&self, delivery: &Delivery, delay_ms: i64) -> Option<String> {
@@ -44,18 +52,20 @@ impl Judge<'_> {
         (ms > 0 && knows_time).then(|| format!("{ms} ms early"))
     }
 
-    fn out_of_order(&self, last: &Delivery, next: &Delivery) -> Option<String> {
-        let how = if next.offset < last.offset {
-            "after the later one"
-        } else if next.offset > last.offset
-            && last.accepted.is_none()
-            && !self.history.has_expired(last.id)
-        {
-            "before it had accepted the one"
-        } else {
-            return None;
+    /// Compares the first delivery of a job with those of the job before it.
+    fn out_of_order(&self, earlier: &[&Delivery], job: &Delivery) -> Option<String> {
+        let last = earlier.last()?;
+        let is_accepted = earlier
+            .iter()
+            .filter_map(|it| it.accepted)
+            .any(|it| it.from <= job.received);
+        let (how, noticed) = match earlier.iter().find(|it| it.asked >= job.received) {
+            Some(again) => ("and then the earlier one", *again),
+            None if is_accepted || self.history.has_expired(last.id) => return None,
+            None => ("before it had accepted the one", job),
         };
-        let is_excused = self.may_be_forgotten(last, next) || self.may_be_forgotten(next, next);
+        let is_excused =
+            self.may_be_forgotten(last, noticed) || self.may_be_forgotten(job, noticed);
         (!is_excused).then(|| format!("{how} of its key at {}", last.offset))
     }
 

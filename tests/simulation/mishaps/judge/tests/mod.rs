@@ -1,5 +1,6 @@
 //! Tests the judge with fixed histories: each row of the table, and each kind of violation.
 
+mod jobs;
 mod link;
 mod status;
 
