@@ -234,7 +234,8 @@ fn topics_have_every_key_that_kafka_has() {
     let mut ours: Vec<&str> = TOPIC
         .keys()
         .map(|key| key.name)
-        .filter(|name| *name != "flush" && !name.starts_with("confluent."))
+        .filter(|name| !["flush", "delivery.delay.max.ms"].contains(name))
+        .filter(|name| !name.starts_with("confluent."))
         .collect();
     ours.sort_unstable();
     assert_eq!(ours, recorded("TOPIC").keys().collect::<Vec<_>>());
