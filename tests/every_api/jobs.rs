@@ -63,6 +63,7 @@ fn queue(topic: &[(&str, &str)], group: &[&str]) -> BrokerProcess {
     let http = format!("http.listener=127.0.0.1:{}", METRICS_PORT.with(|it| *it));
     let broker = BrokerProcess::start(&[
         &http,
+        "log.cleaner.backoff.ms=100",
         "log.retention.check.interval.ms=100",
         "offsets.topic.num.partitions=1",
         "transaction.state.log.num.partitions=1",
@@ -255,6 +256,19 @@ fn scheduled_records_wait_through_a_kill_and_are_in_nobodys_way() {
 }
 
 #[test]
+fn due_records_leave_locks_for_new_ones() {
+    let broker = queue(DELAYS, &["share.partition.max.record.locks=100"]);
+    let mut worker = member(&broker);
+    send(&broker, &[At(now() + HOUR)]);
+    assert_eq!(worker.fetch(9, 0), Ok(vec![]));
+    wait_for_row(&broker, json!({"scheduled": 1}));
+    send(&broker, &[At(now() + 1); 200]);
+    assert_eq!(worker.take(500).len(), 75);
+    send(&broker, &[Plain]);
+    assert_eq!(worker.take(500), [(201, 1)]);
+}
+
+#[test]
 fn aborted_records_hold_no_key_and_are_not_scheduled() {
     let mut broker = queue(DELAYS, &[BY_KEY, "share.isolation.level=read_committed"]);
     let mut client = Client::connect(broker.address());
@@ -340,6 +354,71 @@ fn deleted_scheduled_records_are_reported_also_after_a_restart() {
                 .then_some(())
         });
     }
+}
+
+#[test]
+fn scheduled_records_that_are_deleted_while_no_worker_runs_are_reported() {
+    let mut broker = queue(DELAYS, &[]);
+    send(&broker, &[Plain]);
+    let mut first = member(&broker);
+    assert_eq!(first.take(1), [(0, 1)]);
+    first.acknowledge(&[(0, ACCEPT)]).unwrap();
+    broker.kill();
+    broker.start_again();
+    let mut worker = member(&broker);
+    send(&broker, &[At(now() + HOUR); 3]);
+    Client::connect(broker.address())
+        .delete_records("jobs", 4)
+        .unwrap();
+    assert_eq!(worker.fetch(9, 0), Ok(vec![]));
+    wait_for_metric("klamm_sharegroup_lost_scheduled_records_total 3");
+}
+
+#[test]
+fn deleted_record_frees_its_key_before_its_retry() {
+    let broker = queue(&[], &[BY_KEY, "share.retry.backoff.ms=900000"]);
+    send(&broker, &[Key("a"); 3]);
+    let mut worker = member(&broker);
+    assert_eq!(worker.take(9), [(0, 1)]);
+    worker.acknowledge(&[(0, RELEASE)]).unwrap();
+    wait_for_row(&broker, json!({"blocking_offset": 0}));
+    Client::connect(broker.address())
+        .delete_records("jobs", 2)
+        .unwrap();
+    assert_eq!(worker.take(9), [(2, 1)]);
+}
+
+#[test]
+fn compacted_records_free_their_key_and_are_reported_if_they_were_scheduled() {
+    let broker = queue(&[DELAYS[0], ("max.compaction.lag.ms", "100")], &[BY_KEY]);
+    let mut worker = member(&broker);
+    send(&broker, &[Key("a")]);
+    assert_eq!(worker.take(1), [(0, 1)]);
+    // With the schedule that the first one begins, the second is scheduled however slow the test is.
+    send(&broker, &[At(now() + HOUR)]);
+    wait_for_row(&broker, json!({"scheduled": 1}));
+    send(&broker, &[At(now() + 1), Key("a"), Key("a")]);
+    wait_for_row(&broker, json!({"waiting_for_key": 2, "lag": 4}));
+    klamm(
+        &broker,
+        "config alter --broker-defaults -a log.cleanup.policy=compact --yes",
+    );
+    eventually("compaction", || {
+        (klamm(
+            &broker,
+            "consume jobs --from-beginning --exit-at-end --format %o",
+        ) == "4")
+            .then_some(())
+    });
+    worker.acknowledge(&[(0, RELEASE)]).unwrap();
+    assert_eq!(worker.take(9), [(4, 1)]);
+    wait_for_metric("klamm_sharegroup_lost_scheduled_records_total 1");
+    let line = "produce jobs -K : --deliver-in 1m";
+    Terminal::of(broker.bootstrap()).pipe("a:x\n", line).failed(
+        1,
+        line,
+        &["could delete the record"],
+    );
 }
 
 #[test]

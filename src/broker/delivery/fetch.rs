@@ -9,7 +9,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::demand::Demand;
 use super::excerpt::Excerpt;
-use super::labels::is_slow_to_read;
 use super::partition::SharePartition;
 use super::sessions::Turn;
 use crate::Broker;
@@ -18,7 +17,6 @@ use klamm_base::config::ShareGroupConfig;
 use klamm_base::config::def::share::IsolationLevel;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{Offset, TopicId};
-use klamm_base::tasks::blocking;
 use klamm_protocol::record::batches::batches;
 use klamm_replica::fetch::read_one;
 use klamm_replica::isolation::Isolation;
@@ -115,7 +113,7 @@ impl ShareFetch {
             next = match self.take_at(partition, broker, offset, bytes).await {
                 Ok(Taken::Records(excerpt, end)) => {
                     collected += excerpt.records.len();
-                    let excerpt = thin_out(excerpt).await;
+                    let excerpt = broker.shares.decoder.thin_out(excerpt).await;
                     self.max_bytes = self.max_bytes.saturating_sub(excerpt.records.len());
                     partition
                         .log
@@ -168,7 +166,7 @@ impl ShareFetch {
         let mut read = match read {
             Err(ErrorCode::OffsetOutOfRange) => {
                 let start = log.readable().map_or(0, |readable| readable.start);
-                partition.change(|deliveries| deliveries.skip(0..start));
+                partition.change(|deliveries| deliveries.skip_deleted(start));
                 return Ok(Taken::Missed);
             }
             read => read?,
@@ -176,6 +174,9 @@ impl ShareFetch {
         hold_back_damage(&mut read, offset)?;
         if read.records.is_empty() {
             return Ok(Taken::NotYet);
+        }
+        if partition.has_admission() {
+            skip_compacted(broker, partition, &mut read, offset).await;
         }
         broker.check_rules(partition)?;
         let is_over = self.turn.is_over.lock();
@@ -188,14 +189,25 @@ impl ShareFetch {
     }
 }
 
-async fn thin_out(excerpt: Excerpt) -> Excerpt {
-    if !excerpt.is_sparse() {
-        excerpt
-    } else if is_slow_to_read(&excerpt.records) {
-        blocking(move || excerpt.thinned()).await
-    } else {
-        excerpt.thinned()
+/// Completes the records that compaction has removed since their labels were read, and ends the read
+/// before the first batch that was not checked. Clients do not acknowledge a response without records.
+async fn skip_compacted(
+    broker: &Broker,
+    partition: &SharePartition,
+    read: &mut PartitionRead,
+    from: Offset,
+) {
+    let mut headers = batches(&read.records).flatten().map(|it| it.header);
+    if headers.all(|it| it.record_count > it.last_offset_delta) {
+        return;
     }
+    let labels = broker.shares.decoder.labels(read, from).await;
+    partition.change(|deliveries| labels.gaps(from).for_each(|it| deliveries.skip(it)));
+    let checked = batches(&read.records)
+        .flatten()
+        .take_while(|it| it.header.base_offset < labels.end);
+    let bytes = checked.map(|it| it.bytes().len()).sum();
+    read.records.truncate(bytes);
 }
 
 /// Ends a read before a batch with a wrong checksum, if another replica can repair it. Clients reject

@@ -1,6 +1,8 @@
 //! Reads what decides when a record is delivered: its key and its delivery time. Pure.
 
 use std::hash::{DefaultHasher, Hasher};
+use std::iter::once;
+use std::ops::Range;
 
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_protocol::record::batches::{Batch, batches};
@@ -15,7 +17,7 @@ const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 const ENOUGH_LABELS: usize = 2000;
 const ENOUGH_BYTES: usize = 4 << 20;
 /// A batch with more records is read several times.
-const LABELS_MAX: usize = 20_000;
+const LABELS_MAX: usize = 4000;
 
 /// A collision only makes two keys wait for each other.
 pub(super) type KeyHash = u64;
@@ -75,6 +77,15 @@ impl Labels {
             }
         }
         labels
+    }
+
+    /// The offsets without a deliverable record.
+    pub fn gaps(&self, from: Offset) -> impl Iterator<Item = Range<Offset>> {
+        let offsets = self.records.iter().map(|it| it.offset);
+        let starts = once(from).chain(offsets.clone().map(|it| it + 1));
+        starts
+            .zip(offsets.chain([self.end]))
+            .map(|(start, end)| start..end)
     }
 
     /// Returns the size of the batch's records.

@@ -147,7 +147,7 @@ pub fn report_lost_scheduled(broker: &Broker, partition: &SharePartition, record
     let group = &partition.key.group;
     warn!(
         %group, partition = %partition.log.name(), records,
-        "scheduled records were deleted before this group had completed them; check the retention of the topic"
+        "records of a topic with delays were deleted before this group had completed them; check its retention and cleanup.policy"
     );
     broker.metrics.share.scheduled_lost(records as u64);
     broker.events().record(Event::deleted_unread(

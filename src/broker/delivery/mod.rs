@@ -14,6 +14,7 @@
 
 pub mod acknowledgements;
 mod dead_letters;
+mod decoding;
 pub mod deliveries;
 pub mod demand;
 mod excerpt;
@@ -43,6 +44,7 @@ use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use self::decoding::Decoder;
 use self::deliveries::Deliveries;
 use self::deliveries::admission::{Now, Rules};
 use self::partition::SharePartition;
@@ -71,6 +73,7 @@ pub struct Shares {
     pub sessions: Mutex<Sessions>,
     partitions: Mutex<BTreeMap<ShareKey, Arc<SharePartition>>>,
     schedules: Arc<Budget>,
+    decoder: Decoder,
     is_stopping: AtomicBool,
 }
 
@@ -81,6 +84,7 @@ impl Shares {
             sessions: Mutex::default(),
             partitions: Mutex::default(),
             schedules: Budget::new(SCHEDULE_BYTES_MIN, Share::Schedules.bytes() as usize),
+            decoder: Decoder::new(),
             is_stopping: AtomicBool::new(false),
         }
     }

@@ -61,6 +61,8 @@ pub(super) struct Runs {
     /// The class, the time at which the state ends or 0, and the first offset.
     index: BTreeSet<(Class, u64, Offset)>,
     records: [i64; Class::Early as usize + 1],
+    /// The records with a `due_at`.
+    released: i64,
 }
 
 impl Run {
@@ -115,6 +117,17 @@ impl Runs {
         self.records[class as usize]
     }
 
+    pub fn released(&self) -> i64 {
+        self.released
+    }
+
+    fn count(&mut self, run: &Run, change: i64) {
+        self.records[run.rank().0 as usize] += change;
+        if run.due_at.is_some() {
+            self.released += change;
+        }
+    }
+
     pub fn get(&self, first: Offset) -> &Run {
         &self.all[&first]
     }
@@ -156,7 +169,7 @@ impl Runs {
 
     pub fn insert(&mut self, first: Offset, run: Run) {
         let (class, time) = run.rank();
-        self.records[class as usize] += run.end - first;
+        self.count(&run, run.end - first);
         self.index.insert((class, time, first));
         let replaced = self.all.insert(first, run);
         assert!(replaced.is_none(), "two runs begin at {first}");
@@ -170,7 +183,7 @@ impl Runs {
                     == (first, run.count, run.due_at, &run.state) =>
             {
                 last.end = run.end;
-                self.records[run.rank().0 as usize] += run.end - first;
+                self.count(&run, run.end - first);
             }
             _ => self.insert(first, run),
         }
@@ -179,7 +192,7 @@ impl Runs {
     pub fn remove(&mut self, first: Offset) -> Run {
         let run = self.all.remove(&first).expect("callers name a run");
         let (class, time) = run.rank();
-        self.records[class as usize] -= run.end - first;
+        self.count(&run, first - run.end);
         self.index.remove(&(class, time, first));
         run
     }
@@ -204,7 +217,7 @@ impl Runs {
         {
             let rest = run.clone();
             run.end = at;
-            self.records[rest.rank().0 as usize] -= rest.end - at;
+            self.count(&rest, at - rest.end);
             self.insert(at, rest);
         }
     }

@@ -8,13 +8,11 @@ use tracing::warn;
 
 use super::deliveries::admission::Scan;
 use super::fetch::{AppendWatch, hold_back_damage, isolation_of};
-use super::labels::{Labels, is_slow_to_read};
+use super::labels::Labels;
 use super::partition::SharePartition;
 use crate::Broker;
 use klamm_base::ErrorCode;
 use klamm_base::ids::Offset;
-use klamm_base::tasks::blocking;
-use klamm_replica::aborted::Aborted;
 use klamm_replica::fetch::read_one;
 use klamm_replica::isolation::Isolation;
 use klamm_replica::waiters::Signal;
@@ -83,18 +81,13 @@ async fn read(
     .await
     {
         Err(ErrorCode::OffsetOutOfRange) => {
-            let readable = log.readable().filter(|it| offset < it.start);
-            return Ok(readable.map(|it| Labels::none_before(it.start)));
+            let start = log.readable().map_or(0, |it| it.start);
+            partition.change(|deliveries| deliveries.skip_deleted(start));
+            return Ok((offset < start).then(|| Labels::none_before(start)));
         }
         read => read?,
     };
     hold_back_damage(&mut read, offset)?;
-    let is_slow = is_slow_to_read(&read.records);
-    let work = move || Labels::read(&read.records, offset, &Aborted::new(&read.aborted));
-    let labels = if is_slow {
-        blocking(work).await
-    } else {
-        work()
-    };
+    let labels = broker.shares.decoder.labels(&read, offset).await;
     Ok(Some(labels).filter(|it| it.end > offset))
 }

@@ -191,7 +191,8 @@ async fn store_changes(
     mut epochs: PartitionState,
 ) -> Result<(), ErrorCode> {
     while partition.log.led_since() == Ok(partition.led_since) {
-        if partition.has_admission() {
+        // A write that truncates the stored state must add nothing to it.
+        if partition.has_admission() && epochs.lost_from.is_none() {
             review(broker, partition);
         }
         match partition.next_work(broker.clock.mono(), IDLE) {
@@ -229,8 +230,11 @@ async fn store_changes(
 fn review(broker: &Broker, partition: &SharePartition) {
     let log_start = partition.log.readable().map_or(0, |it| it.start);
     let now = broker.delivery_now();
-    if let Some((lost @ 1.., _)) = partition.change(|deliveries| deliveries.review(now, log_start))
-    {
+    let reviewed = partition.change(|deliveries| {
+        deliveries.skip_deleted(log_start);
+        deliveries.review(now, log_start)
+    });
+    if let Some((lost @ 1.., _)) = reviewed {
         report_lost_scheduled(broker, partition, lost);
     }
 }

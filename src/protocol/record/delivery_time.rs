@@ -15,6 +15,7 @@ pub enum InvalidTime {
     NotMilliseconds,
     TooDistant,
     AfterRetention,
+    NotKept,
 }
 
 impl InvalidTime {
@@ -26,6 +27,9 @@ impl InvalidTime {
             }
             Self::TooDistant => {
                 "the header klamm.deliver.at is further ahead than the topic's delivery.delay.max.ms"
+            }
+            Self::NotKept => {
+                "compaction or retention.bytes could delete the record before the time in the header klamm.deliver.at"
             }
             Self::AfterRetention => {
                 "the timestamp is so old that retention.ms ends before the time in the header klamm.deliver.at"
@@ -39,6 +43,7 @@ impl InvalidTime {
             Self::NotMilliseconds,
             Self::TooDistant,
             Self::AfterRetention,
+            Self::NotKept,
         ];
         all.into_iter().find(|it| it.reason() == reason)
     }
@@ -74,6 +79,12 @@ pub(super) fn check(
         }
         Some(time) if expires && time >= timestamp.saturating_add(config.retention_ms) => {
             Err(InvalidTime::AfterRetention)
+        }
+        // A default of the brokers has changed since the topic's configs were checked.
+        Some(_)
+            if config.cleanup_compact || config.cleanup_delete && config.retention_bytes >= 0 =>
+        {
+            Err(InvalidTime::NotKept)
         }
         _ => Ok(()),
     }

@@ -244,6 +244,7 @@ keys! {
 
         /// Above 0, share groups hold a record until the time in its header `klamm.deliver.at`, which
         /// may be this far ahead.
+        /// Turning it off can deliver scheduled records at once.
         "delivery.delay.max.ms" = "0" => delivery_delay_max_ms: i64 { millis, at_least(0) }
 
         /// Whether share groups may use this topic for their dead letters.

@@ -96,6 +96,7 @@ impl Admission {
 
     pub(super) fn note_lost(&mut self, records: i64) {
         self.lost += records;
+        self.needs_review = true;
     }
 
     /// These records will not be delivered again.
@@ -237,6 +238,17 @@ impl Deliveries {
         self.runs.join(first, run);
     }
 
+    /// Completes the records before the start of the log. In a topic with delays, any new one may have been scheduled.
+    pub(crate) fn skip_deleted(&mut self, log_start: Offset) {
+        if let Some(admission) = &mut self.admission
+            && admission.rules.by_time
+            && log_start > self.end
+        {
+            admission.note_lost(log_start - self.end);
+        }
+        self.skip(0..log_start);
+    }
+
     /// Where a scan must read. `None` while it is not needed.
     pub(crate) fn next_scan(&self, scan: Scan) -> Option<Offset> {
         let admission = self.admission.as_ref()?;
@@ -285,6 +297,9 @@ impl Deliveries {
 
     fn admit_due(&mut self) -> bool {
         let end = self.end;
+        // Records of the schedule may wait for the bucket, so a quarter of the locks stays free for new ones.
+        let may_release =
+            4 * self.runs.released() < 3 * i64::from(self.config.partition_max_record_locks);
         if let Some((first, time)) = self.first_early()
             && time <= self.admission().now.time
         {
@@ -296,7 +311,7 @@ impl Deliveries {
                     ..run
                 },
             );
-        } else if let Some(Pair { time, offset }) = self.admission().release(end) {
+        } else if may_release && let Some(Pair { time, offset }) = self.admission().release(end) {
             self.open(
                 offset,
                 Run {
@@ -420,6 +435,7 @@ impl Deliveries {
         }
         admission.next_review = now.mono + REVIEW_EVERY;
         admission.needs_review = false;
+        admission.labels.shrink_to_fit();
         if let Some(schedule) = &mut admission.schedule {
             schedule.review(now.time, log_start, self.end);
         }
@@ -447,7 +463,9 @@ impl Deliveries {
             .chain(scheduled)
             .min()
         else {
-            return admission.needs_review.then_some(admission.next_review);
+            // The record for which others wait may be deleted.
+            let has_waiting = self.runs.records_in(Class::WaitingForKey) > 0;
+            return (admission.needs_review || has_waiting).then_some(admission.next_review);
         };
         let wait = match time.saturating_sub(admission.now.time) {
             // It waits for a lock.

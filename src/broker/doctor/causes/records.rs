@@ -86,6 +86,10 @@ impl Rejection<'_> {
                     "Check that the time is in milliseconds, or raise the limit: {}.",
                     alter("delivery.delay.max.ms=TIME")
                 ),
+                InvalidTime::NotKept => format!(
+                    "Run {}.",
+                    alter("cleanup.policy=delete --config retention.bytes=-1")
+                ),
                 InvalidTime::AfterRetention => format!(
                     "Give the record a current timestamp, or run {}.",
                     alter("retention.ms=TIME")
