@@ -41,6 +41,7 @@ pub fn seed_of(bug: Bug) -> u64 {
         | Bug::LostFlushWakeUp
         | Bug::SharedProducerIds
         | Bug::DeletionsBeforeOffsets => 1,
+        Bug::KeyFreedEarly => 2,
         Bug::MissingLogIsComplete | Bug::IncompleteProducerState => 7,
         _ => 0,
     }

@@ -162,13 +162,15 @@ impl ShareMember {
             partition_index: Self::PARTITION.1,
             acknowledgement_batches: std::mem::take(&mut session.acquired),
         };
+        // The other worker then gets the next jobs of these keys.
+        let only_acknowledges = self.has_jobs && client.random.chance(3);
         let request = ShareFetchRequest {
             group_id: Some(text(self.group)),
             member_id: Some(text(&session.member)),
             share_session_epoch: session.epoch,
             max_wait_ms: 50,
             min_bytes: 1,
-            max_records: 50,
+            max_records: if only_acknowledges { 0 } else { 50 },
             batch_size: 50,
             topics: ByTopic::group([(topic, acknowledgements)]),
             ..Default::default()
