@@ -123,7 +123,7 @@ impl Cut {
     }
 
     /// Node 2 names this leader epoch, if it answers.
-    fn assembly(&self, time: i64, is_held: bool, second_epoch: Option<i32>) -> Assembly {
+    fn unreported(&self, time: i64, is_held: bool, second_epoch: Option<i32>) -> Assembly {
         let response = |partition: i32, leader_epoch| BackupStepResponse {
             coordinators: Vec::from_iter((partition == 0 && is_held).then_some(CoordinatorEnd {
                 partition,
@@ -133,7 +133,7 @@ impl Cut {
                 topic_id: self.topic_id,
                 partition,
                 leader_epoch,
-                end: 0,
+                end: 9,
             }],
             ..BackupStepResponse::default()
         };
@@ -148,7 +148,11 @@ impl Cut {
             held: &released,
             released: &released,
         };
-        let mut assembly = Assembly::new(responses, |topic| topic == "t");
+        Assembly::new(responses, |topic| topic == "t")
+    }
+
+    fn assembly(&self, time: i64, is_held: bool, second_epoch: Option<i32>) -> Assembly {
+        let mut assembly = self.unreported(time, is_held, second_epoch);
         for (node, partition) in [(1, 0), (2, 1)] {
             let saved = Saved::default().encode();
             assembly.report(
@@ -191,6 +195,26 @@ fn a_partition_that_is_behind_keeps_the_time_of_its_last_complete_restore_point(
         [10, 10, 10, 0]
     );
     assert!(is_repetition(&second, &third) && !is_repetition(&first, &second));
+}
+
+#[test]
+fn commits_below_a_cut_that_was_not_uploaded_do_not_count_as_earlier_ones() {
+    let cut = Cut::new();
+    let commits_to = |previous: Option<&Snapshot>| {
+        let partial = cut
+            .unreported(20, true, Some(0))
+            .finish(previous, Protection::of(&Settings::default()));
+        Vec::from_iter(
+            partial
+                .point
+                .unwrap()
+                .partitions
+                .values()
+                .map(Saved::commits_to),
+        )
+    };
+    assert_eq!(commits_to(Some(&cut.point(10, Some(0), None))), [0, 0]);
+    assert_eq!(commits_to(None), [9, 9], "nothing else says which are old");
 }
 
 #[test]
