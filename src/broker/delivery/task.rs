@@ -115,6 +115,10 @@ async fn load(
     let lost_from = forget_lost_records(broker, partition, &mut stored).await?;
     let start = match stored.start_offset {
         NO_START => {
+            // The config that was set just before the first fetch may have reached this node during the read.
+            let config = broker
+                .effective
+                .share_group(&broker.metadata.image(), &partition.key.group);
             let (log, reset, now) = (
                 partition.log.clone(),
                 config.auto_offset_reset,
