@@ -231,9 +231,10 @@ fn scheduled_records_wait_through_a_kill_and_are_in_nobodys_way() {
     broker.kill();
     broker.start_again();
     let mut worker = member(&broker);
-    for offset in [25_000, 25_001] {
-        assert_eq!(worker.take(1)[0].0, offset);
-    }
+    // A record that is due has no order with the others.
+    let mut offsets = [(); 2].map(|()| worker.take(1)[0].0);
+    offsets.sort_unstable();
+    assert_eq!(offsets, [25_000, 25_001]);
     assert!(now() >= soon);
     worker
         .acknowledge(&[(25_000, ACCEPT), (25_001, ACCEPT)])
