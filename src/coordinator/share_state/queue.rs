@@ -70,7 +70,7 @@ pub(super) fn summarize(state: &Snapshot, now: TimestampMs) -> Option<Box<QueueS
     };
     if let Some(schedule) = &queue.schedule {
         let mut due = schedule.due;
-        // Nobody counts, so any record may be due. The lag must show that workers are needed.
+        // The counts are outdated, so all scheduled records count as lag. That shows that workers are needed.
         if schedule.next_time < now - REPORTED_WITHIN_MS {
             due = schedule.records;
             summary.due_since.get_or_insert(schedule.next_time);
