@@ -21,22 +21,22 @@ This page is generated from the declarations in `src/base/config/def`. After a c
 `KLAMM_REGENERATE=1 cargo test -p klamm-base config::docs`.
 
 klamm needs no configuration: `klamm serve` listens on localhost:9092 and keeps its data in
-`klamm-data`. Keys have Kafka's names, types, units and meaning, except [some
+`klamm-data`. Configs have Kafka's names, types, units and meaning, except [some
 differences](#where-klamm-differs-from-kafka).
 
 ## Where values come from
 
 A value higher in this list takes precedence:
 
-1. the [topic's own value](#topic), set while the cluster runs
-2. the value of one broker, set while it runs
-3. the value of all brokers, set while they run
+1. the [topic config](#topic)
+2. the dynamic config of one broker
+3. the dynamic cluster-wide default
 4. the command line: `klamm serve --set log.retention.hours=24`, which can be repeated
-5. the environment: `KLAMM_LOG_RETENTION_HOURS=24`, the key in capitals with `_` for each dot
+5. the environment: `KLAMM_LOG_RETENTION_HOURS=24`, the name in capitals with `_` for each dot
 6. the file: `klamm serve --config klamm.toml`
 7. the default
 
-If several keys set the same value in different units, the finest unit takes precedence, wherever it
+If several configs set the same value in different units, the finest unit takes precedence, wherever it
 is set: `log.retention.ms`, then `log.retention.minutes`, then `log.retention.hours`.
 
 `klamm serve --check` reports all errors with their positions, or prints every value and its source
@@ -44,7 +44,7 @@ as TOML.
 
 ## The file
 
-[`config/klamm.toml`](../config/klamm.toml) shows every key with its default. The dots in Kafka's
+[`config/klamm.toml`](../config/klamm.toml) shows every broker config with its default. The dots in Kafka's
 names are TOML's dots, so these are the same:
 
 ```toml
@@ -57,12 +57,12 @@ retention.hours = 24
 ```
 
 In TOML, a name is either a value or a table. If you set both `max.connections` and
-`max.connections.per.ip`, quote the shorter key: `\"max.connections\" = 1000`.
+`max.connections.per.ip`, quote the shorter name: `\"max.connections\" = 1000`.
 
 | Values | Examples |
 |---|---|
 | sizes | a number of bytes, `\"512KiB\"` and `\"1Gi\"` (powers of two), `\"10MB\"`, `\"10M\"` (powers of ten) |
-| durations | a number in the unit of the key, `\"500ms\"`, `\"30s\"`, `\"1h30m\"`, `\"7 days\"`, `\"P7D\"` |
+| durations | a number in the unit of the config, `\"500ms\"`, `\"30s\"`, `\"1h30m\"`, `\"7 days\"`, `\"P7D\"` |
 | lists | an array, or a string with commas |
 
 The environment and the command line accept the same forms. Requests of Kafka clients contain plain
@@ -86,27 +86,27 @@ each start, and needs no `config.providers`.
 
 | Placeholder | Value |
 |---|---|
-| `${file:/etc/klamm/secrets.properties:admin}` | the key `admin` of a properties file |
+| `${file:/etc/klamm/secrets.properties:admin}` | the property `admin` of a properties file |
 | `${directory:/run/secrets:password}` | the contents of `/run/secrets/password`, without the last line break |
 | `${env:PASSWORD}` | an environment variable |
 
-klamm does not start if the value is missing or empty. Values that are set while the cluster runs
+klamm does not start if the value is missing or empty. Dynamic configs
 cannot have placeholders.
 
 ## Changing values while the cluster runs
 
-Use `klamm config`, `kafka-configs.sh` or any admin client. All topic keys can be changed. Broker
-keys marked *cluster-wide* can be set for one broker or for all (the broker with the empty name),
+Use `klamm config`, `kafka-configs.sh` or any admin client. All topic configs can be changed. Broker
+configs marked *cluster-wide* can be set for one broker or for all (the broker with the empty name),
 and those marked *per-broker* for one broker only.
 Changes take effect at once. `append` and `subtract` work on lists.
 
-klamm applies a request completely or rejects it completely. For an unknown key, it names the
+klamm applies a request completely or rejects it completely. For an unknown config, it names the
 nearest known one.
 
 ## Coming from Kafka
 
 `klamm config import server.properties` writes the same configuration as TOML. It explains what
-replaces each key that klamm does not have.
+replaces each config that klamm does not have.
 
 ";
 
@@ -114,10 +114,10 @@ replaces each key that klamm does not have.
 fn configuration_md() -> String {
     let mut text = INTRODUCTION.to_owned();
     for (scope, heading) in [
-        (&BROKER, "Keys of a broker"),
-        (&TOPIC, "Keys of topics"),
-        (&GROUP, "Keys of groups"),
-        (&CLIENT_METRICS, "Keys of client metrics"),
+        (&BROKER, "Broker configs"),
+        (&TOPIC, "Topic configs"),
+        (&GROUP, "Group configs"),
+        (&CLIENT_METRICS, "Client metrics configs"),
     ] {
         let _ = writeln!(text, "# {heading}\n");
         for area in scope.areas {
@@ -127,11 +127,11 @@ fn configuration_md() -> String {
         }
     }
     text.push_str("# Where klamm differs from Kafka\n\n");
-    text.push_str("Compared with Kafka 4.4.0. Everything not listed has the same type, default and meaning.\n\n| Key | Difference |\n|---|---|\n");
+    text.push_str("Compared with Kafka 4.4.0. Everything not listed has the same type, default and meaning.\n\n| Config | Difference |\n|---|---|\n");
     for (name, why) in parity::DIFFERENCES {
         let _ = writeln!(text, "| `{name}` | {why} |");
     }
-    text.push_str("\nKeys of Kafka that klamm does not have:\n\n| Key | Instead |\n|---|---|\n");
+    text.push_str("\nKafka configs that klamm does not have:\n\n| Config | Instead |\n|---|---|\n");
     for (pattern, why) in unsupported::ABSENT {
         let rest = if pattern.ends_with('.') { "…" } else { "" };
         let _ = writeln!(text, "| `{pattern}{rest}` | {why} |");
@@ -147,7 +147,7 @@ fn table(scope: &Scope, area: &Area) -> String {
         "Default comes from"
     };
     let mut text = format!(
-        "| Key | Meaning | Type | Default | Allowed | {last} |\n|---|---|---|---|---|---|\n"
+        "| Config | Meaning | Type | Default | Allowed | {last} |\n|---|---|---|---|---|---|\n"
     );
     for key in area.keys {
         let last = if of_broker {

@@ -7,17 +7,17 @@ use super::def::{BROKER, GROUP, Scope, TOPIC};
 use super::key::{Key, Update};
 use super::unsupported;
 
-const INTERNAL: &str = "An internal key in Kafka, whose DescribeConfigs does not show it.";
+const INTERNAL: &str = "An internal config in Kafka, whose DescribeConfigs does not show it.";
 
 /// Keys that differ from Kafka, or that Kafka does not have, for `docs/configuration.md`. The tests
 /// below fail if a difference is missing here, or if an entry is not a difference.
 #[rustfmt::skip]
 pub(super) const DIFFERENCES: &[(&str, &str)] = &[
-    ("node.id", "Kafka has no default. In klamm, the first node has the number 1, and joining nodes get the next ones."),
+    ("node.id", "Kafka has no default. In klamm, the first node has the id 1, and joining nodes get the next ones."),
     ("controller.quorum.bootstrap.servers", "Kafka needs formatted data directories. In klamm, a node with an empty one joins the cluster, or the first node in the list creates it."),
     ("cluster.secret", "Only in klamm. Kafka lets everybody who reaches a listener act as a broker, unless it has an authorizer."),
     ("cluster.previous.secret", "Only in klamm."),
-    ("security.downgrade.enable", "Only in klamm. Kafka starts without the security whose keys are left out."),
+    ("security.downgrade.enable", "Only in klamm. Kafka starts even if security configs were removed."),
     ("broker.heartbeat.interval.ms", "Kafka's default is 2 seconds."),
     ("broker.session.timeout.ms", "Kafka's default is 9 seconds. klamm's is shorter, because heartbeats have a connection of their own."),
     ("process.roles", "Kafka has no default. In klamm, a node has both roles by default, and a controller also answers clients."),
@@ -35,9 +35,9 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("log.dir", "Kafka's default is in `/tmp`, which many systems empty at boot."),
     ("listeners", "By default, Kafka listens on all interfaces, and klamm only on localhost. Cannot be changed while the broker runs."),
     ("listener.security.protocol.map", "Cannot be changed while the broker runs."),
-    ("advertised.listeners", "Without an entry, a listener on `localhost` or all interfaces advertises the address through which the client reached the node. Kafka advertises the host name, and cannot change the key while it runs."),
-    ("super.users", "Kafka's DescribeConfigs does not show this key of the authorizer."),
-    ("allow.everyone.if.no.acl.found", "Kafka's DescribeConfigs does not show this key of the authorizer."),
+    ("advertised.listeners", "Without an entry, a listener on `localhost` or all interfaces advertises the address through which the client reached the node. Kafka advertises the host name, and cannot change this config while it runs."),
+    ("super.users", "Kafka's DescribeConfigs does not show this authorizer config."),
+    ("allow.everyone.if.no.acl.found", "Kafka's DescribeConfigs does not show this authorizer config."),
     ("sasl.enabled.mechanisms", "Kafka's default is GSSAPI, which klamm does not support."),
     ("socket.send.buffer.bytes", "Kafka's default is 100 KiB. In klamm, the kernel adapts the buffer unless a size is set."),
     ("socket.receive.buffer.bytes", "Kafka's default is 100 KiB. In klamm, the kernel adapts the buffer unless a size is set."),
@@ -70,7 +70,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("disk.timeout.ms", "Only in klamm."),
     ("num.replica.fetchers", "Kafka's default is 1."),
     ("errors.deadletterqueue.copy.record.enable", "Kafka does not copy the headers of the record."),
-    ("errors.deadletterqueue.owner", "Only in klamm. Kafka writes dead letters without a check of rights."),
+    ("errors.deadletterqueue.owner", "Only in klamm. Kafka writes dead letters without checking ACLs."),
     ("errors.deadletterqueue.topic.name", "klamm rejects a name without the prefix. Kafka accepts it, and writes no dead letters."),
     ("max.decompressed.message.bytes", "In Kafka, compaction and lookups by time fail on stored records above the limit. klamm checks only new records."),
     ("sasl.oauthbearer.expected.audience", "Kafka requires it together with `sasl.oauthbearer.jwks.endpoint.url`."),
@@ -110,7 +110,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("confluent.value.schema.validation", "From Confluent Server."),
     ("confluent.value.subject.name.strategy", "From Confluent Server."),
     ("shutdown.timeout.ms", "Only in klamm."),
-    ("retention.ms", "If `log.retention.hours` or `.minutes` sets the value, DescribeConfigs names that key as the source; Kafka calls it a default. The same applies to `segment.ms`, `segment.jitter.ms` and `flush.ms`."),
+    ("retention.ms", "If `log.retention.hours` or `.minutes` sets the value, DescribeConfigs names that config as the source; Kafka calls it a default. The same applies to `segment.ms`, `segment.jitter.ms` and `flush.ms`."),
 ];
 
 /// Differences that the recorded data do not show.

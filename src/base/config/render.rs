@@ -91,15 +91,15 @@ pub fn effective_toml(settings: &Settings) -> String {
 }
 
 const HEADER: &str = "\
-# The configuration of klamm: every key with its default value.
+# The configuration of klamm: every broker config with its default value.
 #
-# Names and meanings are Kafka's. Times have the unit in the key's name and sizes are in bytes, unless you write a unit:
-# \"512KiB\", \"1GiB\", \"30s\", \"1h30m\", \"7d\". A key that is the beginning of another one is in quotes.
+# Names and meanings are Kafka's. Times have the unit in the config's name and sizes are in bytes, unless you write a unit:
+# \"512KiB\", \"1GiB\", \"30s\", \"1h30m\", \"7d\". A name that is a prefix of another one is in quotes.
 #
 # Precedence, highest first: values set while the broker runs, the command line (--set log.retention.hours=24), the environment
 # (KLAMM_LOG_RETENTION_HOURS=24), this file. `klamm serve --check` reports errors, and prints each value with its source.
 #
-# To change a key, remove the # at the start of its line. Lines with a space after the # are explanations.
+# To change a config, remove the # at the start of its line. Lines with a space after the # are explanations.
 ";
 
 /// The text of `config/klamm.toml`.

@@ -31,7 +31,7 @@ metrics! {
     /// Seconds of the last compaction, of the slowest thread.
     pub MAX_CLEAN_TIME = gauge "kafka_log_logcleaner_max_clean_time_secs" [];
 
-    /// Used share of the key memory in the last compaction, of the thread with the largest share,
+    /// Used share of the dedupe buffer in the last compaction, of the thread with the largest share,
     /// in percent.
     pub MAX_BUFFER_UTILIZATION = gauge "kafka_log_logcleaner_max_buffer_utilization_percent" [];
 

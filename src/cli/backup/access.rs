@@ -28,7 +28,7 @@ pub struct Direct {
     /// With --from-bucket: the configuration of a node, for `rsm.config.*`
     #[arg(long, value_name = "FILE", value_parser = files::path(), requires = "from_bucket")]
     config: Option<PathBuf>,
-    /// With --from-bucket: set a configuration key; can be repeated
+    /// With --from-bucket: set a config; can be repeated
     #[arg(long, value_name = "KEY=VALUE", requires = "from_bucket")]
     set: Vec<String>,
 }

@@ -25,10 +25,10 @@ use klamm_client::configs::{ConfigChange, ConfigResource};
 pub struct Alter {
     #[command(flatten)]
     entity: Entity,
-    /// Set a key; can be repeated. Sizes and durations can have units
+    /// Set a config; can be repeated. Sizes and durations can have units
     #[arg(long, short, value_name = "KEY=VALUE", required_unless_present_any = ["delete_config", "append", "subtract"])]
     add_config: Vec<Setting>,
-    /// Reset a key to its default; can be repeated
+    /// Reset a config to its default; can be repeated
     #[arg(long, short, value_name = "KEY", value_delimiter = ',')]
     delete_config: Vec<String>,
     /// Add an element to a list

@@ -24,13 +24,13 @@ use klamm_client::configs::{ConfigEntry, ConfigResource, ConfigSource};
 pub struct Describe {
     #[command(flatten)]
     entity: Entity,
-    /// Keys to show [default: keys that are set on this resource]
+    /// Configs to show [default: those that are set on this resource]
     #[arg(value_name = "KEY", conflicts_with = "all")]
     keys: Vec<String>,
-    /// Show all keys, including defaults
+    /// Show all configs, including defaults
     #[arg(long, short)]
     all: bool,
-    /// Show the description of each key, and the values that it overrides
+    /// Show the description of each config, and the values that it overrides
     #[arg(long, short)]
     documentation: bool,
 }

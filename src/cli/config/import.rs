@@ -17,8 +17,8 @@ use klamm_client::words::plural;
 
 #[derive(Args)]
 #[command(
-    after_help = "The TOML goes to standard output, or to --to FILE. Keys that were changed or left out are listed on standard error, and in
-comments at the end of the TOML. Passwords of supported keys are part of the TOML, and --to FILE then creates a file that
+    after_help = "The TOML goes to standard output, or to --to FILE. Configs that were changed or left out are listed on standard error, and in
+comments at the end of the TOML. Passwords in supported configs are part of the TOML, and --to FILE then creates a file that
 only its owner can read. If klamm cannot apply a restriction, the command fails, and the TOML does not start until you
 have edited it.
 

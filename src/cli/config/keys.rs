@@ -18,7 +18,7 @@ use klamm_base::config::unsupported;
   klamm config keys retention
   klamm config keys log.retention.ms --output json")]
 pub struct Keys {
-    /// Show only keys with this text in their names
+    /// Show only configs with this text in their names
     #[arg(value_name = "TEXT")]
     text: Option<String>,
 }

@@ -34,9 +34,9 @@ pub struct ConfigArgs {
 enum ConfigCommand {
     /// Show values and where they come from
     Describe(describe::Describe),
-    /// Set or reset keys
+    /// Set or reset configs
     Alter(alter::Alter),
-    /// List klamm's keys with descriptions; needs no broker
+    /// List klamm's configs with descriptions; needs no broker
     Keys(keys::Keys),
     /// Convert Kafka's server.properties to a configuration file of klamm
     Import(import::Import),

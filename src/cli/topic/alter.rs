@@ -21,10 +21,10 @@ pub struct Alter {
     /// Topic to change
     #[arg(value_name = "TOPIC")]
     topic: String,
-    /// Set a key; sizes and durations can have units
+    /// Set a config; sizes and durations can have units
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = topic_setting, required_unless_present_any = ["delete_config", "partitions"])]
     config: Vec<Setting>,
-    /// Reset a key to the broker's default
+    /// Reset a config to the broker's default
     #[arg(long, value_name = "KEY", value_delimiter = ',')]
     delete_config: Vec<String>,
     /// New total number of partitions; it can only increase

@@ -13,7 +13,7 @@ keys! {
     /// Who may do what. Access control lists (ACLs) are part of the cluster's metadata; `klamm acl`
     /// and `kafka-acls` change them.
     pub struct AuthorizerConfig "Access control" {
-        /// Checks access control lists if it is StandardAuthorizer. By default, every client may do
+        /// Set it to StandardAuthorizer to enforce ACLs. By default, every client may do
         /// everything.
         "authorizer.class.name" = "" => authorizer_class_name: String { one_of(STANDARD) }
 

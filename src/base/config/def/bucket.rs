@@ -11,8 +11,8 @@ pub const ENABLE_BY_DEFAULT: &str = "log.remote.storage.enable";
 keys! {
     /// [The bucket](backup.md) that has the backup of the cluster and the older records of tiered topics.
     pub struct BucketConfig "Backup and tiered storage" {
-        /// Where all nodes upload records and metadata: [a store](stores.md) of Amazon, Azure or Google, one
-        /// with the interface of S3, or a directory that they share.
+        /// The [object store](stores.md) to which all nodes upload records and metadata: Amazon S3
+        /// or a compatible store, Azure Blob Storage, Google Cloud Storage, or a shared directory.
         "remote.log.storage.url" = null => url: Option<String>
             { form(BucketUrl::FORM, BucketUrl::check), example("s3://bucket/klamm") }
 
@@ -20,17 +20,20 @@ keys! {
         /// default is true.
         "log.remote.storage.enable" = "false" => uploads_by_default: bool { cluster_wide }
 
-        /// Time after which uploaded records are deleted from the disks; −2 is `log.retention.ms`.
+        /// Time after which uploaded records are deleted from the local disks; −2 means the same as
+        /// `log.retention.ms`.
         "log.local.retention.ms" = "-2": i64 { millis, at_least(-2), cluster_wide }
 
-        /// Size of a partition above which uploaded records are deleted from the disks; −2 is
-        /// `log.retention.bytes`.
+        /// Size of a partition above which uploaded records are deleted from the local disks; −2
+        /// means the same as `log.retention.bytes`.
         "log.local.retention.bytes" = "-2": i64 { bytes, at_least(-2), cluster_wide }
 
-        /// Time between two restore points. A restore loses the records since the newest one.
+        /// Time between two restore points. A restore can lose the records written after the newest
+        /// one. If uploads fail or fall behind, that is more than one interval.
         "remote.copy.interval.ms" = "3600000" => copy_interval_ms: i64 { millis, at_least(100), cluster_wide }
 
-        /// Time that the bucket keeps a restore point after the next one, and with it deleted records and topics.
+        /// Time that the bucket keeps a restore point after a newer one is taken. Until then,
+        /// records and topics that were deleted since can be restored from it.
         "remote.log.delete.delay.ms" = "86400000" => delete_delay_ms: i64 { millis, at_least(0), cluster_wide }
 
         /// Memory of a node for all reads from the bucket. The default takes at most a sixteenth of the memory.
@@ -68,7 +71,7 @@ keys! {
         "rsm.config.server.side.encryption" = null => encryption: Option<String>
             { one_of(&["AES256", "aws:kms", "aws:kms:dsse"]), example("aws:kms") }
 
-        /// The key for `aws:kms` and `aws:kms:dsse`.
+        /// The KMS key for `aws:kms` and `aws:kms:dsse`.
         "rsm.config.sse.kms.key.id" = null => kms_key: Option<String> { example("alias/klamm") }
 
         /// The storage account for `az://`. By default, the variable `AZURE_STORAGE_ACCOUNT_NAME`.

@@ -14,8 +14,9 @@ keys! {
         /// Threads that compact logs.
         "log.cleaner.threads" = "1" => threads: i32 { at_least(1), cluster_wide }
 
-        /// Memory for keys during compaction, for all threads together. With more keys than fit,
-        /// compaction needs several passes. The default takes at most a sixteenth of the memory.
+        /// Memory for record keys during compaction, for all threads together. With more keys than
+        /// fit, compaction needs several passes. The default takes at most a sixteenth of the
+        /// memory.
         "log.cleaner.dedupe.buffer.size" = "134217728" => dedupe_buffer_size: i64 { bytes, at_least(1), cluster_wide }
 
         /// Maximum bytes per second that compaction reads and writes, for all threads together.
@@ -25,9 +26,9 @@ keys! {
         /// Pause before the cleaner looks for logs again if it found none.
         "log.cleaner.backoff.ms" = "15000" => backoff_ms: i64 { millis, at_least(0), cluster_wide }
 
-        /// Rate at which the scrub reads all logs to verify their checksums; 0 turns it off. After each
-        /// round, it pauses a hundred times as long, but at most a week. Damaged records are repaired
-        /// from other replicas.
+        /// Rate at which the scrub reads all logs to verify their checksums; 0 turns it off. After
+        /// each pass, it pauses a hundred times as long as the pass took, but at most a week.
+        /// Damaged records are repaired from other replicas.
         "log.scrub.bytes.per.second" = "8388608" => scrub_bytes_per_second: i64 { bytes, at_least(0), cluster_wide }
     }
 }

@@ -8,7 +8,7 @@ keys! {
     /// A subscription asks clients to send their own metrics. Change it with `kafka-client-metrics`
     /// or `klamm config`.
     pub struct SubscriptionConfig "Subscription" {
-        /// Beginnings of the names of metrics, or `*` for all.
+        /// Prefixes of metric names, or `*` for all.
         "metrics" = "" => metrics: Vec<String>
 
         /// Interval at which clients send them.

@@ -75,8 +75,8 @@ pub(super) const fn same(name: &'static str) -> Synonym {
 }
 
 keys! {
-    /// Keys of a single group whose members use `group.protocol=consumer`. If a key is not set, the
-    /// broker key in the last column applies.
+    /// Configs of a single group whose members use `group.protocol=consumer`. If a config is not
+    /// set, the broker config in the last column applies.
     pub struct ConsumerGroupConfig "Group" {
         /// Interval between the heartbeats of members.
         "consumer.heartbeat.interval.ms" = "5000" => heartbeat_interval_ms: i32

@@ -4,30 +4,30 @@ use super::keys;
 use crate::config::listeners;
 
 keys! {
-    /// The schema registry, the REST proxy and the console. Every listener serves them beside Kafka's
-    /// protocol, with its own security.
+    /// The schema registry, the REST proxy and the console. Every listener serves them on its Kafka
+    /// port, with the same TLS and authentication.
     pub struct HttpConfig "HTTP" {
         /// Serve the schema registry.
         "schema.registry.enable" = "true" => has_registry: bool
 
-        /// A further address that serves only the schema registry, as `host:port`.
+        /// An additional address that serves only the schema registry, as `host:port`.
         "schema.registry.listener" = null => registry_listener: Option<String> { form("host:port", listeners::check_host_and_port), example("0.0.0.0:8081") }
 
         /// The topic in which the schema registry stores its state. Must be the same on all nodes.
         "schema.registry.topic" = "_schemas" => registry_topic: String { form("a topic name", topic_name) }
 
-        /// Largest size of all schemas and their settings, which every node keeps in memory. One
-        /// subject can use a quarter of it.
+        /// Maximum total size of all schemas and their configs, which every node keeps in memory.
+        /// One subject can use a quarter of it.
         "schema.registry.max.bytes" = "268435456" => registry_max_bytes: i64 { bytes, at_least(0) }
 
         /// Serve the REST proxy.
         "rest.proxy.enable" = "true" => has_rest_proxy: bool
 
-        /// A further address that serves only the REST proxy, as `host:port`.
+        /// An additional address that serves only the REST proxy, as `host:port`.
         "rest.proxy.listener" = null => rest_listener: Option<String> { form("host:port", listeners::check_host_and_port), example("0.0.0.0:8082") }
 
-        /// Largest number of consumer instances of the REST proxy on one node. With logins or an
-        /// authorizer, a user can have half of those that the other users leave.
+        /// Largest number of consumer instances of the REST proxy on one node. With authentication
+        /// or an authorizer, one user can hold half of the instances that other users do not hold.
         "rest.proxy.consumer.instances.max" = "1000" => consumer_instances_max: i32 { at_least(0) }
 
         /// Time without a call after which a consumer instance of the REST proxy is deleted.
@@ -40,18 +40,20 @@ keys! {
         /// still accept changes from other clients; ACLs limit those.
         "console.read.only" = "false" => is_console_read_only: bool
 
-        /// The listener whose TLS and logins apply to `schema.registry.listener` and
-        /// `rest.proxy.listener`. The default is the first one in `listeners`. The key is required if
-        /// that one is local and less secure than another, and an address is on the network.
+        /// The listener whose TLS and SASL configs apply to `schema.registry.listener` and
+        /// `rest.proxy.listener`. The default is the first one in `listeners`. Required if that
+        /// listener is local and less secure than another one, while one of the two HTTP addresses
+        /// is reachable from the network.
         "http.security.listener.name" = null => security_listener: Option<String> { example("PLAINTEXT") }
 
-        /// Further host names under which a listener without TLS and logins answers HTTP. Other
-        /// names are refused, so that a web page cannot reach the node through a name of its own.
-        /// `*.example.com` allows all names of a domain, and `*` every name.
+        /// Additional host names that a PLAINTEXT listener accepts in HTTP requests. Other names
+        /// are rejected to prevent DNS rebinding. `*.example.com` allows all names of a domain, and
+        /// `*` every name.
         "http.allowed.hosts" = "" => allowed_hosts: Vec<String> { form("host names without a port", hosts) }
 
         /// Origins of web pages that may call the HTTP API (CORS), such as
-        /// `https://tools.example.com`. `*` allows every page, without the browser's saved logins.
+        /// `https://tools.example.com`. `*` allows every page, but without the browser's
+        /// credentials.
         "http.allowed.origins" = "" => allowed_origins: Vec<String> { form("origins like https://example.com", origins) }
 
         /// Largest body of an HTTP request. In a stream of records, this applies to each record.

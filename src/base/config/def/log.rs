@@ -5,14 +5,14 @@ use super::topic::{CompressionName, Flush, ONE_LZ4_LEVEL, TimestampType};
 use crate::config::key::Allowed;
 
 keys! {
-    /// Settings for topics that do not have their own value. Changes while the broker runs apply to
-    /// these topics at once.
+    /// Defaults for topic configs. A dynamic change applies at once to all topics that do not
+    /// override it.
     pub struct LogDefaults "Topic defaults" {
         /// Partitions of a new topic if the request does not specify them.
         "num.partitions" = "1" => num_partitions: i32 { at_least(1), shown }
 
         /// Replicas of a new topic's partitions if the request does not specify them. If this
-        /// key is not set, a cluster of three or more nodes uses 3.
+        /// config is not set, a cluster of three or more nodes uses 3.
         "default.replication.factor" = "1" => default_replication_factor: i32 { at_least(1) }
 
         /// Create a topic when a client requests one that does not exist.

@@ -15,8 +15,8 @@ keys! {
         /// Addresses for clients, by listener. A host without a port applies to all listeners, with
         /// their ports. With `auto`, and for listeners without an entry, klamm uses the host in
         /// `listeners`. If that is `localhost` or all interfaces, it uses the address through which
-        /// the client reached the node. A dynamic value changes only the listeners that it names,
-        /// and in a cluster not the one for other nodes.
+        /// the client reached the node. A dynamic config changes only the listeners that it names.
+        /// In a cluster, it cannot change the inter-broker listener.
         "advertised.listeners" = null => advertised_listeners: Option<Vec<String>>
             { form("auto, a host, or NAME://host:port", listeners::check_advertised), per_broker, example("PLAINTEXT://kafka.example.org:9092") }
 
@@ -24,7 +24,7 @@ keys! {
         "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT" =>
             listener_security_protocol_map: String { form("NAME:PROTOCOL pairs", listeners::check_protocol_map) }
 
-        /// The listener for other nodes is the one with the name of this protocol, unless
+        /// Selects the inter-broker listener: the one named after this protocol. Ignored if
         /// `inter.broker.listener.name` is set.
         "security.inter.broker.protocol" = "PLAINTEXT" => security_inter_broker_protocol: String { one_of(listeners::PROTOCOLS) }
 
@@ -66,7 +66,7 @@ keys! {
         /// unused or a smaller one. Otherwise its client fetches without a session.
         "max.incremental.fetch.session.cache.slots" = "1000" => max_incremental_fetch_session_cache_slots: i32 { at_least(0) }
 
-        /// Most bytes of metrics that a client may send at a time.
+        /// Maximum size of the client metrics in one request (KIP-714).
         "telemetry.max.bytes" = "1048576" => telemetry_max_bytes: i32 { bytes, at_least(1) }
     }
 }

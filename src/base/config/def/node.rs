@@ -6,15 +6,16 @@ use crate::config::listeners;
 keys! {
     /// Identity, data directories, start and stop of the node.
     pub struct NodeConfig "Node" {
-        /// Number of this node, unique in the cluster. The first node has the number 1, and a
-        /// joining node gets the next free one, unless this key is set. It never changes.
+        /// Id of this node, unique in the cluster. By default, the first node gets 1, and a joining
+        /// node gets the next free id. It cannot be changed later.
         "node.id" = "1" => node_id: i32 { at_least(0) }
 
         /// Roles of the node. With `controller` alone, it holds no partitions and is preferred as a
         /// voter. With `broker` alone, it never votes.
         "process.roles" = "broker,controller" => process_roles: Vec<String> { form("broker, controller, or both", check_roles) }
 
-        /// Location of the node, for example a data centre. Clients receive it.
+        /// Rack or zone of the node. Replicas are spread across racks, and clients see it in the
+        /// metadata.
         "broker.rack" = null => broker_rack: Option<String> { example("eu-central-1a") }
 
         /// Data directories if `log.dirs` is not set. Relative to the working directory.

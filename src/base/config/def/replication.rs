@@ -26,11 +26,11 @@ keys! {
         "replica.fetch.min.bytes" = "1" => replica_fetch_min_bytes: i32 { bytes, at_least(0) }
 
         /// Maximum bytes of one partition in a message to a follower. A larger first batch is sent
-        /// whole. Four times as much can be unconfirmed.
+        /// whole. Up to four times as much can be in flight per partition.
         "replica.fetch.max.bytes" = "1048576" => replica_fetch_max_bytes: i32 { bytes, at_least(0) }
 
-        /// Maximum bytes of all partitions that a follower has not confirmed to its leader. Replicas that
-        /// are not in sync get as much again. A node with little memory uses less.
+        /// Maximum bytes in flight on one connection from a leader to a follower. Replicas outside
+        /// the ISR have a separate limit of the same size. A node with little memory uses less.
         "replica.fetch.response.max.bytes" = "10485760" => replica_fetch_response_max_bytes: i32 { bytes, at_least(0) }
 
         /// Connections over which a follower copies from each leader, at most 16. By default, one for every four
@@ -44,13 +44,14 @@ keys! {
         /// leader's heartbeats are missing for a few seconds.
         "replica.socket.timeout.ms" = "30000" => replica_socket_timeout_ms: i32 { millis, at_least(1) }
 
-        /// Bytes per second that a node sends from the replicas in the topic key
+        /// Bytes per second that a node sends from the replicas in the topic config
         /// `leader.replication.throttled.replicas`. Only followers that are not in sync are slowed.
         "leader.replication.throttled.rate" = "9223372036854775807" => leader_throttled_rate: i64
             { bytes, at_least(0), cluster_wide }
 
-        /// Bytes per second that a node copies into the replicas in the topic key
-        /// `follower.replication.throttled.replicas`. Only replicas that are not in sync are slowed.
+        /// Bytes per second that a node copies into the replicas in the topic config
+        /// `follower.replication.throttled.replicas`. Only replicas that are not in sync are
+        /// slowed.
         "follower.replication.throttled.rate" = "9223372036854775807" => follower_throttled_rate: i64
             { bytes, at_least(0), cluster_wide }
 
@@ -72,8 +73,8 @@ keys! {
         "replica.high.watermark.checkpoint.interval.ms" = "5000" => replica_high_watermark_checkpoint_interval_ms: i64
             { millis, at_least(1) }
 
-        /// Give the lead of each partition back to its preferred replica, the first one in its list,
-        /// every `leader.imbalance.check.interval.seconds`.
+        /// Move the leadership of each partition back to its preferred replica, the first one in
+        /// its list, every `leader.imbalance.check.interval.seconds`.
         "auto.leader.rebalance.enable" = "true" => auto_leader_rebalance_enable: bool
 
         /// Interval of the checks for `auto.leader.rebalance.enable`.
@@ -82,12 +83,14 @@ keys! {
         /// Interval of a broker's heartbeats to the controller.
         "broker.heartbeat.interval.ms" = "500" => broker_heartbeat_interval_ms: i32 { millis, at_least(1) }
 
-        /// Time without a heartbeat after which the controller fences a broker. It fences a broker
-        /// whose process has ended at once. A leader that cannot commit hands over after twice this time.
+        /// Time without a heartbeat after which the controller fences a broker. If the broker's
+        /// process has ended, it is fenced at once. A leader that cannot advance its high watermark
+        /// hands over leadership after twice this time.
         "broker.session.timeout.ms" = "3000" => broker_session_timeout_ms: i32 { millis, at_least(1) }
 
-        /// Time that a node waits for a disk before it gives up the controller and its partitions. It does
-        /// so only if the disks of most voters are at least four times as fast.
+        /// Time that a disk operation may hang before the node resigns as active controller and as
+        /// partition leader. It does so only if the disks of most voters are at least four times as
+        /// fast.
         "disk.timeout.ms" = "10000" => disk_timeout_ms: i32 { millis, at_least(100) }
 
         /// Longest time that a starting broker waits for its registration by the controller.

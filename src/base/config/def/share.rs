@@ -12,7 +12,7 @@ use crate::config::value::{Value, words};
 keys! {
     /// Share groups: work queues whose members acknowledge single records.
     pub struct ShareConfig "Share groups" {
-        /// Default of the group key `share.heartbeat.interval.ms`.
+        /// Default of the group config `share.heartbeat.interval.ms`.
         "group.share.heartbeat.interval.ms" = "5000": i32 { millis, at_least(1) }
 
         /// Lowest value of `share.heartbeat.interval.ms`.
@@ -21,7 +21,7 @@ keys! {
         /// Highest value of `share.heartbeat.interval.ms`.
         "group.share.max.heartbeat.interval.ms" = "15000": i32 { millis, at_least(1) }
 
-        /// Default of the group key `share.session.timeout.ms`.
+        /// Default of the group config `share.session.timeout.ms`.
         "group.share.session.timeout.ms" = "45000" => session_timeout_ms: i32 { millis, at_least(1) }
 
         /// Lowest value of `share.session.timeout.ms`.
@@ -30,7 +30,7 @@ keys! {
         /// Highest value of `share.session.timeout.ms`.
         "group.share.max.session.timeout.ms" = "60000": i32 { millis, at_least(1) }
 
-        /// Default of the group key `share.record.lock.duration.ms`.
+        /// Default of the group config `share.record.lock.duration.ms`.
         "group.share.record.lock.duration.ms" = "30000": i32 { millis, between(1000, 3_600_000) }
 
         /// Lowest value of `share.record.lock.duration.ms`.
@@ -39,7 +39,7 @@ keys! {
         /// Highest value of `share.record.lock.duration.ms`.
         "group.share.max.record.lock.duration.ms" = "60000": i32 { millis, between(1000, 3_600_000) }
 
-        /// Default of the group key `share.delivery.count.limit`.
+        /// Default of the group config `share.delivery.count.limit`.
         "group.share.delivery.count.limit" = "5": i32 { between(2, 25) }
 
         /// Lowest value of `share.delivery.count.limit`.
@@ -48,7 +48,7 @@ keys! {
         /// Highest value of `share.delivery.count.limit`.
         "group.share.max.delivery.count.limit" = "10": i32 { between(2, 25) }
 
-        /// Default of the group key `share.partition.max.record.locks`.
+        /// Default of the group config `share.partition.max.record.locks`.
         "group.share.partition.max.record.locks" = "2000": i32 { between(100, 10_000) }
 
         /// Lowest value of `share.partition.max.record.locks`.
@@ -66,13 +66,13 @@ keys! {
         /// Partitions of the topic `__share_group_state`. Used when it is created.
         "share.coordinator.state.topic.num.partitions" = "50" => state_topic_num_partitions: i32 { at_least(1) }
 
-        /// Replicas of that topic, or the number of brokers while that is less.
+        /// Replicas of `__share_group_state`, or the number of brokers while that is less.
         "share.coordinator.state.topic.replication.factor" = "3" => state_topic_replication_factor: i16 { at_least(1) }
 
-        /// `min.insync.replicas` of that topic.
+        /// `min.insync.replicas` of `__share_group_state`.
         "share.coordinator.state.topic.min.isr" = "2" => state_topic_min_isr: i16 { at_least(1) }
 
-        /// Segment size of that topic.
+        /// Segment size of `__share_group_state`.
         "share.coordinator.state.topic.segment.bytes" = "104857600" => state_topic_segment_bytes: i32 { bytes, at_least(1) }
 
         /// Longest time that an acknowledgement waits until it is stored.
@@ -87,7 +87,7 @@ keys! {
 }
 
 keys! {
-    /// Keys of a single share group.
+    /// Configs of a single share group.
     pub struct ShareGroupConfig "Share group" {
         /// Interval between the heartbeats of members.
         "share.heartbeat.interval.ms" = "5000" => heartbeat_interval_ms: i32 { millis, at_least(1), synonyms(&[same("group.share.heartbeat.interval.ms")]) }
@@ -99,11 +99,11 @@ keys! {
         /// again.
         "share.record.lock.duration.ms" = "30000" => record_lock_duration_ms: i32 { millis, between(1000, 3_600_000), synonyms(&[same("group.share.record.lock.duration.ms")]) }
 
-        /// How often a record is delivered before the group gives it up.
+        /// Maximum number of delivery attempts for a record.
         "share.delivery.count.limit" = "5" => delivery_count_limit: i32 { between(2, 25), synonyms(&[same("group.share.delivery.count.limit")]) }
 
-        /// Most records of a partition that were delivered and are not complete yet. The last batch
-        /// may exceed it.
+        /// Maximum number of in-flight records per partition: delivered, but not yet accepted or
+        /// archived. The last batch may exceed it.
         "share.partition.max.record.locks" = "2000" => partition_max_record_locks: i32 { between(100, 10_000), synonyms(&[same("group.share.partition.max.record.locks")]) }
 
         /// Where the group begins in a topic that it has not read yet. Partitions that are added
@@ -123,7 +123,7 @@ keys! {
         /// It doubles with each further delivery.
         "share.retry.backoff.ms" = "0" => retry_backoff_ms: i32 { millis, at_least(0) }
 
-        /// The delay does not grow beyond this.
+        /// Upper limit of the delay that begins at `share.retry.backoff.ms`.
         "share.retry.backoff.max.ms" = "900000" => retry_backoff_max_ms: i32 { millis, at_least(0) }
 
         /// Topic for records that were rejected or delivered too often. If empty, the group skips
@@ -134,8 +134,9 @@ keys! {
         /// only say where the record is.
         "errors.deadletterqueue.copy.record.enable" = "false" => copies_dead_letters: bool
 
-        /// The user who has set up the dead letters. The broker writes them with this user's rights.
-        /// Only the broker sets this key. It is empty for a super user, and without an authorizer.
+        /// The principal that configured the dead-letter topic. Its ACLs apply when the broker
+        /// writes dead letters. Only the broker sets this config. It is empty for a super user, and
+        /// without an authorizer.
         "errors.deadletterqueue.owner" = "" => dead_letter_owner: String
     }
 }

@@ -6,7 +6,7 @@ use super::keys;
 keys! {
     /// Groups of Kafka Streams applications with `group.protocol=streams`.
     pub struct StreamsConfig "Streams groups" {
-        /// Default of the group key `streams.heartbeat.interval.ms`.
+        /// Default of the group config `streams.heartbeat.interval.ms`.
         "group.streams.heartbeat.interval.ms" = "5000": i32 { millis, at_least(1) }
 
         /// Lowest value of `streams.heartbeat.interval.ms`.
@@ -15,7 +15,7 @@ keys! {
         /// Highest value of `streams.heartbeat.interval.ms`.
         "group.streams.max.heartbeat.interval.ms" = "15000": i32 { millis, at_least(1) }
 
-        /// Default of the group key `streams.session.timeout.ms`.
+        /// Default of the group config `streams.session.timeout.ms`.
         "group.streams.session.timeout.ms" = "45000" => session_timeout_ms: i32 { millis, at_least(1) }
 
         /// Lowest value of `streams.session.timeout.ms`.
@@ -24,25 +24,25 @@ keys! {
         /// Highest value of `streams.session.timeout.ms`.
         "group.streams.max.session.timeout.ms" = "60000": i32 { millis, at_least(1) }
 
-        /// Default of the group key `streams.initial.rebalance.delay.ms`.
+        /// Default of the group config `streams.initial.rebalance.delay.ms`.
         "group.streams.initial.rebalance.delay.ms" = "3000": i32 { millis, at_least(0) }
 
-        /// Default of the group key `streams.num.standby.replicas`.
+        /// Default of the group config `streams.num.standby.replicas`.
         "group.streams.num.standby.replicas" = "0": i32 { at_least(0) }
 
         /// Highest value of `streams.num.standby.replicas`.
         "group.streams.max.standby.replicas" = "2": i32 { at_least(0) }
 
-        /// Default of the group key `streams.num.warmup.replicas`.
+        /// Default of the group config `streams.num.warmup.replicas`.
         "group.streams.num.warmup.replicas" = "2": i32 { at_least(0) }
 
         /// Highest value of `streams.num.warmup.replicas`.
         "group.streams.max.warmup.replicas" = "20": i32 { at_least(0) }
 
-        /// Default of the group key `streams.acceptable.recovery.lag`.
+        /// Default of the group config `streams.acceptable.recovery.lag`.
         "group.streams.acceptable.recovery.lag" = "10000": i64 { at_least(0) }
 
-        /// Default of the group key `streams.task.offset.interval.ms`.
+        /// Default of the group config `streams.task.offset.interval.ms`.
         "group.streams.task.offset.interval.ms" = "60000": i32 { millis, at_least(1) }
 
         /// Lowest value of `streams.task.offset.interval.ms`.
@@ -54,7 +54,7 @@ keys! {
 }
 
 keys! {
-    /// Keys of a single streams group.
+    /// Configs of a single streams group.
     pub struct StreamsGroupConfig "Streams group" {
         /// Interval between the heartbeats of members.
         "streams.heartbeat.interval.ms" = "5000" => heartbeat_interval_ms: i32 { millis, at_least(1), synonyms(&[same("group.streams.heartbeat.interval.ms")]) }

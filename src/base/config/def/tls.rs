@@ -8,7 +8,7 @@ pub use crate::config::value::Password;
 use crate::config::value::words;
 
 keys! {
-    /// Certificates of listeners whose protocol is SSL or SASL_SSL. Each key can be set for one
+    /// Certificates of listeners whose protocol is SSL or SASL_SSL. Each config can be set for one
     /// listener: `listener.name.internal.ssl.keystore.location`. klamm reads the files again when
     /// they change, without closing connections.
     pub struct TlsConfig "TLS" {
@@ -33,9 +33,9 @@ keys! {
         /// The certificates in PEM form for `ssl.keystore.key`.
         "ssl.keystore.certificate.chain" = null => ssl_keystore_certificate_chain: Option<Password> { cluster_wide, example("-----BEGIN CERTIFICATE-----") }
 
-        /// PEM or PKCS12 file with the certificate authorities that certificates of clients must
-        /// come from. Other certificates in it are trusted themselves, but cannot sign. Without it,
-        /// klamm uses the authorities of the system.
+        /// PEM or PKCS12 file with the certificate authorities (CAs) for client certificates. A
+        /// certificate in it that is not a CA is trusted itself, but cannot sign others. By
+        /// default, klamm uses the system's CAs.
         "ssl.truststore.location" = null => ssl_truststore_location: Option<String> { paths, cluster_wide, example("/etc/klamm/clients-ca.pem") }
 
         /// Format of the trust store, recognized like that of the key store.
@@ -54,8 +54,8 @@ keys! {
         /// Versions of TLS that clients may use.
         "ssl.enabled.protocols" = "TLSv1.2,TLSv1.3" => ssl_enabled_protocols: Vec<String> { each_of(&["TLSv1.2", "TLSv1.3"]), cluster_wide }
 
-        /// How the name in a client's certificate becomes that of its principal, in Kafka's form:
-        /// rules `RULE:pattern/replacement/L` separated by commas. `DEFAULT` is the whole name.
+        /// Rules that map the distinguished name of a client certificate to a principal, as in
+        /// Kafka: `RULE:pattern/replacement/L` separated by commas. `DEFAULT` is the whole name.
         "ssl.principal.mapping.rules" = "DEFAULT" => ssl_principal_mapping_rules: String
     }
 }

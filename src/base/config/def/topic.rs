@@ -28,7 +28,7 @@ words! {
 }
 
 words! {
-    /// When records of a topic become durable: klamm's key `flush`.
+    /// When records of a topic become durable: klamm's config `flush`.
     pub enum Flush {
         /// The default: `on-ack` with one replica, `background` with more.
         Auto = "auto",
@@ -81,7 +81,8 @@ pub(super) const ONE_LZ4_LEVEL: &str =
     "klamm's lz4 encoder has one level, so only the default, 9, can be set";
 
 keys! {
-    /// Keys of a single topic. If a key is not set, the broker key in the last column applies.
+    /// Configs of a single topic. If a config is not set, the broker config in the last column
+    /// applies.
     pub struct TopicConfig "Topic" {
         /// What happens to old records: `delete` deletes whole segments by age and size, `compact`
         /// keeps the last record of each key. Both can be combined. An empty list keeps everything.
@@ -140,12 +141,13 @@ keys! {
         "leader.replication.throttled.replicas" = "" => leader_throttled_replicas: ThrottledReplicas
             { form(ThrottledReplicas::FORM, ThrottledReplicas::check) }
 
-        /// Size of a partition above which [uploaded](backup.md) records are deleted from the disks; −2 is
-        /// `retention.bytes`.
+        /// Size of a partition above which [uploaded](backup.md) records are deleted from the local
+        /// disks; −2 means the same as `retention.bytes`.
         "local.retention.bytes" = "-2" => local_retention_bytes: i64
             { bytes, at_least(-2), synonyms(&[same("log.local.retention.bytes")]) }
 
-        /// Time after which uploaded records are deleted from the disks; −2 is `retention.ms`.
+        /// Time after which uploaded records are deleted from the local disks; −2 means the same as
+        /// `retention.ms`.
         "local.retention.ms" = "-2" => local_retention_ms: i64
             { millis, at_least(-2), synonyms(&[same("log.local.retention.ms")]) }
 
@@ -189,10 +191,10 @@ keys! {
         /// Allocate the disk space of a whole segment when klamm creates it.
         "preallocate" = "false" => preallocate: bool { synonyms(&[same("log.preallocate")]) }
 
-        /// Bytes of newer records that the upload of a closed segment waits for. Always −1: none.
+        /// Delay in bytes before a closed segment is uploaded. klamm supports only −1: no delay.
         "remote.copy.lag.bytes" = "-1": i64 { bytes, only("-1", NO_LAG) }
 
-        /// Time that the upload of a closed segment waits. Always 0.
+        /// Delay before a closed segment is uploaded. klamm supports only 0.
         "remote.copy.lag.ms" = "0": i64 { millis, only("0", NO_LAG) }
 
         /// Upload no further records. The uploaded ones stay readable until they expire.
@@ -232,8 +234,8 @@ keys! {
             synonyms(&[same("log.roll.jitter.ms"), Synonym { name: "log.roll.jitter.hours", factor: HOUR_MS }])
         }
 
-        /// Age at which klamm closes a segment that is not full: with the next record, or in a
-        /// compacted topic also without one.
+        /// Age at which klamm closes a segment that is not full. The segment rolls with the next
+        /// append; in a compacted topic, it also rolls while idle.
         "segment.ms" = "604800000" => segment_ms: i64
             { millis, at_least(1), synonyms(&[same("log.roll.ms"), Synonym { name: "log.roll.hours", factor: HOUR_MS }]) }
 
@@ -242,25 +244,26 @@ keys! {
         "unclean.leader.election.enable" = "false" => unclean_leader_election: bool
             { synonyms(&[same("unclean.leader.election.enable")]) }
 
-        /// Above 0, share groups hold a record until the time in its header `klamm.deliver.at`, which
-        /// may be this far ahead.
-        /// Turning it off can deliver scheduled records at once.
+        /// Longest delay of a scheduled record; 0 turns scheduling off. Share groups hold such a
+        /// record until the time in its header `klamm.deliver.at`. Turning it off can deliver
+        /// scheduled records at once.
         "delivery.delay.max.ms" = "0" => delivery_delay_max_ms: i64 { millis, at_least(0) }
 
         /// Whether share groups may use this topic for their dead letters.
         "errors.deadletterqueue.group.enable" = "false" => takes_dead_letters: bool
 
-        /// Reject records whose key does not name a schema of its subject in the schema registry.
+        /// Reject records whose key lacks the id of a schema that is registered under its subject.
         "confluent.key.schema.validation" = "false" => validates_keys: bool
 
-        /// How the subject of a key is named, for `confluent.key.schema.validation`.
+        /// Subject name strategy for record keys, used by `confluent.key.schema.validation`.
         "confluent.key.subject.name.strategy" = "io.confluent.kafka.serializers.subject.TopicNameStrategy" => key_subjects: SubjectStrategy
             { one_of(SubjectStrategy::WORDS) }
 
-        /// Reject records whose value does not name a schema of its subject in the schema registry.
+        /// Reject records whose value lacks the id of a schema that is registered under its
+        /// subject.
         "confluent.value.schema.validation" = "false" => validates_values: bool
 
-        /// How the subject of a value is named, for `confluent.value.schema.validation`.
+        /// Subject name strategy for record values, used by `confluent.value.schema.validation`.
         "confluent.value.subject.name.strategy" = "io.confluent.kafka.serializers.subject.TopicNameStrategy" => value_subjects: SubjectStrategy
             { one_of(SubjectStrategy::WORDS) }
     }

@@ -48,7 +48,7 @@ pub struct FromBucket {
     /// With --from-bucket: the configuration of the node, for `rsm.config.*` and `node.id`
     #[arg(long, value_name = "FILE", value_parser = files::path(), conflicts_with_all = super::FROM_DIRECTORIES)]
     config: Option<PathBuf>,
-    /// With --from-bucket: set a configuration key; can be repeated
+    /// With --from-bucket: set a config; can be repeated
     #[arg(long, value_name = "KEY=VALUE", conflicts_with_all = super::FROM_DIRECTORIES)]
     set: Vec<String>,
 }

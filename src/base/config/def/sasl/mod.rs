@@ -7,7 +7,7 @@ use crate::config::value::Password;
 
 keys! {
     /// How clients authenticate themselves at listeners whose protocol is SASL_PLAINTEXT or
-    /// SASL_SSL. Each key can be set for one listener, or for one mechanism of it:
+    /// SASL_SSL. Each config can be set for one listener, or for one mechanism of it:
     /// `listener.name.internal.plain.sasl.jaas.config`.
     pub struct SaslConfig "SASL" {
         /// Mechanisms that clients may use: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER.
@@ -15,10 +15,10 @@ keys! {
         "sasl.enabled.mechanisms" = "SCRAM-SHA-512,SCRAM-SHA-256" => sasl_enabled_mechanisms: Vec<String>
             { form("any of PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER", check_mechanisms), cluster_wide }
 
-        /// Users and passwords for PLAIN in Kafka's form, in addition to the users that `klamm user`
-        /// or `kafka-configs` creates. klamm reads the options `user_NAME` of `PlainLoginModule`.
-        /// For OAUTHBEARER, the options `ssl.truststore.*` and `ssl.keystore.*` apply to the server of
-        /// the public keys.
+        /// Users and passwords for PLAIN in Kafka's form, in addition to the users that `klamm
+        /// user` or `kafka-configs` creates. klamm reads the options `user_NAME` of
+        /// `PlainLoginModule`. For OAUTHBEARER, the options `ssl.truststore.*` and `ssl.keystore.*`
+        /// apply to connections to the JWKS endpoint.
         "sasl.jaas.config" = null => sasl_jaas_config: Option<Password>
             { form("JAAS entries", jaas::check), cluster_wide, example("org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"secret\";") }
 
@@ -31,8 +31,8 @@ keys! {
         "connection.failed.authentication.delay.ms" = "100" => connection_failed_authentication_delay_ms: i32 { millis, at_least(0) }
 
         /// Time after which a client must authenticate itself again on the same connection
-        /// (KIP-368). klamm closes the connections of clients that do not. With 0, only tokens that
-        /// expire limit this time.
+        /// (KIP-368). klamm closes the connections of clients that do not. With 0, a session ends
+        /// only when its token expires.
         "connections.max.reauth.ms" = "0" => connections_max_reauth_ms: i64 { millis }
 
         /// URL of the public keys (JWKS) for the tokens of OAUTHBEARER: `https://`, `http://` or
@@ -61,7 +61,7 @@ keys! {
         /// Tolerated difference between the clocks of the issuer and this broker, in seconds.
         "sasl.oauthbearer.clock.skew.seconds" = "30" => sasl_oauthbearer_clock_skew_seconds: i32 { at_least(0) }
 
-        /// The claim with the scopes of a token: a text, or a list of texts.
+        /// The claim with the scopes of a token: a string, or a list of strings.
         "sasl.oauthbearer.scope.claim.name" = "scope" => sasl_oauthbearer_scope_claim_name: String
 
         /// The claim with the name of the user.
