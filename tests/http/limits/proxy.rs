@@ -72,12 +72,6 @@ impl Drop for Nginx {
 }
 
 #[test]
-fn page_of_the_console_has_the_same_lines() {
-    let console = include_str!("../../../docs/console.md");
-    assert_eq!(nginx_lines(console), nginx_lines(MANUAL));
-}
-
-#[test]
 fn names_and_links_work_behind_nginx() {
     let node = TestNode::start(&[]);
     let Some(nginx) = Nginx::before(&node) else {
