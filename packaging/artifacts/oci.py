@@ -12,8 +12,15 @@ from .project import VERSION, Architecture
 from .tree import Tree
 
 MEDIA = "application/vnd.oci.image"
+MANIFEST, INDEX = "manifest.v1+json", "index.v1+json"
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 NANOSECONDS = {"s": 10**9, "m": 60 * 10**9}
+# Testcontainers for Node and Python read the tag as a version of Confluent's image.
+CONFLUENT_TAG = "8.0.0"
+TAGS = {"klamm": [VERSION, "latest"], "klamm-testcontainers": [VERSION, "latest", CONFLUENT_TAG]}
+
+# Refers to a file of the archive by its digest.
+Descriptor = dict[str, Any]
 
 
 def digest(data: bytes) -> str:
@@ -52,52 +59,62 @@ def settings(image: Image, commit: str) -> dict[str, Any]:
     }
 
 
+def path(descriptor: Descriptor) -> str:
+    return "blobs/" + descriptor["digest"].replace(":", "/")
+
+
+def store(tree: Tree, kind: str, data: bytes) -> Descriptor:
+    descriptor = {"mediaType": f"{MEDIA}.{kind}", "digest": digest(data), "size": len(data)}
+    tree.file(path(descriptor), data)
+    return descriptor
+
+
+def document(kind: str, **fields: object) -> bytes:
+    return json.dumps({"schemaVersion": 2, "mediaType": f"{MEDIA}.{kind}"} | fields).encode()
+
+
+def tagged(descriptor: Descriptor, name: str, tag: str) -> Descriptor:
+    annotations = {
+        "org.opencontainers.image.ref.name": tag,
+        # containerd needs the full name, to which Docker and Kubernetes expand a short one.
+        "io.containerd.image.name": f"docker.io/library/{name}:{tag}",
+    }
+    return descriptor | {"annotations": annotations}
+
+
 def archive(
-    name: str, architecture: Architecture, config: dict[str, Any], layers: list[Layer], time: int
+    name: str, config: dict[str, Any], platforms: dict[Architecture, list[Layer]], time: int
 ) -> bytes:
-    """The image, with the tags VERSION and `latest`."""
+    """The image's TAGS name an index of all platforms. VERSION-ARCH names a single platform."""
     tree = Tree(time)
-
-    def path(descriptor: dict[str, Any]) -> str:
-        return "blobs/" + descriptor["digest"].replace(":", "/")
-
-    def store(kind: str, data: bytes) -> dict[str, Any]:
-        descriptor = {"mediaType": f"{MEDIA}.{kind}", "digest": digest(data), "size": len(data)}
-        tree.file(path(descriptor), data)
-        return descriptor
-
-    platform = {"architecture": architecture.name, "os": "linux"}
-    description = platform | {
-        "created": datetime.fromtimestamp(time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
-        "config": config,
-        "rootfs": {"type": "layers", "diff_ids": [layer.id for layer in layers]},
-    }
-    stored_config = store("config.v1+json", json.dumps(description).encode())
-    stored_layers = [store("layer.v1.tar+gzip", layer.compressed) for layer in layers]
-    manifest = {
-        "schemaVersion": 2,
-        "mediaType": f"{MEDIA}.manifest.v1+json",
-        "config": stored_config,
-        "layers": stored_layers,
-    }
-    stored = store("manifest.v1+json", json.dumps(manifest).encode()) | {"platform": platform}
-    tags = [VERSION, "latest"]
-    # containerd needs the full name, to which Docker and Kubernetes expand a short one.
-    names = [
-        {
-            "org.opencontainers.image.ref.name": tag,
-            "io.containerd.image.name": f"docker.io/library/{name}:{tag}",
+    manifests, references, for_docker = [], [], []
+    for architecture, layers in platforms.items():
+        platform = {"architecture": architecture.name, "os": "linux"}
+        description = platform | {
+            "created": datetime.fromtimestamp(time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
+            "config": config,
+            "rootfs": {"type": "layers", "diff_ids": [layer.id for layer in layers]},
         }
-        for tag in tags
-    ]
-    manifests = [stored | {"annotations": annotations} for annotations in names]
+        stored_config = store(tree, "config.v1+json", json.dumps(description).encode())
+        stored_layers = [store(tree, "layer.v1.tar+gzip", layer.compressed) for layer in layers]
+        manifest = document(MANIFEST, config=stored_config, layers=stored_layers)
+        stored = store(tree, MANIFEST, manifest) | {"platform": platform}
+        own_tag = f"{VERSION}-{architecture.name}"
+        manifests.append(stored)
+        references.append(tagged(stored, name, own_tag))
+        # Docker's classic store has no indexes, and would give a shared tag to the last platform.
+        tags = [own_tag, *TAGS[name]] if len(platforms) == 1 else [own_tag]
+        for_docker.append(
+            {
+                "Config": path(stored_config),
+                "RepoTags": [f"{name}:{tag}" for tag in tags],
+                "Layers": [path(layer) for layer in stored_layers],
+            }
+        )
+    index = store(tree, INDEX, document(INDEX, manifests=manifests))
+    references = [tagged(index, name, tag) for tag in TAGS[name]] + references
     tree.file("oci-layout", json.dumps({"imageLayoutVersion": "1.0.0"}))
-    tree.file("index.json", json.dumps({"schemaVersion": 2, "manifests": manifests}))
-    # Docker without containerd's image store reads only this file.
-    for_docker = {
-        "Config": path(stored_config),
-        "RepoTags": [f"{name}:{tag}" for tag in tags],
-        "Layers": [path(layer) for layer in stored_layers],
-    }
-    tree.file("manifest.json", json.dumps([for_docker]))
+    tree.file("index.json", document(INDEX, manifests=references))
+    # The classic store reads only this file.
+    tree.file("manifest.json", json.dumps(for_docker))
     return tree.tar()
