@@ -9,9 +9,7 @@ from .tree import Tree
 
 DOC = "/usr/share/doc"
 # What Testcontainers' scripts and checks call, and what helps in `docker exec`.
-SHELL_COMMANDS = (
-    "cat cp env grep head ls mkdir nc ps rm sed sh sleep tail test true wc wget".split()
-)
+SHELL_COMMANDS = "awk cat cp cut env grep head hostname ls mkdir nc ps rm sed sh sleep tail test true wc wget".split()
 
 
 def unpack(package: str, work: Path) -> tuple[Path, str]:
@@ -61,7 +59,7 @@ def klamm(binary: Path, licences: str, time: int) -> Tree:
 
 
 def shell(architecture: Architecture, work: Path, time: int) -> Tree:
-    """What Testcontainers' Java module needs in addition."""
+    """What Testcontainers' modules need in addition."""
     tree = Tree(time)
     files, version = unpack(f"busybox-static:{architecture.name}", work)
     tree.program("/bin/busybox", next(files.glob("**/bin/busybox")))
@@ -69,8 +67,12 @@ def shell(architecture: Architecture, work: Path, time: int) -> Tree:
         tree.link(f"/bin/{command}", "busybox")
     scripts = PACKAGING / "docker/testcontainers"
     tree.program("/bin/bash", scripts / "bash")
-    for maker in ("kafka", "confluent"):
-        tree.program(f"/etc/{maker}/docker/run", scripts / "run")
+    for script in (scripts / "commands").iterdir():
+        tree.program(f"/usr/local/bin/{script.name}", script)
+    tree.program("/etc/kafka/docker/run", scripts / "confluent/run")
+    tree.directory("/etc/confluent/docker", owner=IMAGE.user)
+    for script in (scripts / "confluent").iterdir():
+        tree.program(f"/etc/confluent/docker/{script.name}", script, IMAGE.user)
     copyright = files / f"{DOC[1:]}/busybox-static/copyright"
     name = f"busybox-static {version}"
     busybox = notices.of_debian_package(name, "BusyBox", "GPL-2.0", copyright, "GPL-2")

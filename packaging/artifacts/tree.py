@@ -18,8 +18,9 @@ class Tree:
         data = content.encode() if isinstance(content, str) else content
         self.add(path, tarfile.REGTYPE, mode, data)
 
-    def program(self, path: str, source: Path) -> None:
-        self.file(path, source.read_bytes(), 0o755)
+    def program(self, path: str, source: Path, owner: tuple[int, int] = (0, 0)) -> None:
+        entry = self.add(path, tarfile.REGTYPE, 0o755, source.read_bytes())
+        entry.uid, entry.gid = owner
 
     def link(self, path: str, target: str) -> None:
         self.add(path, tarfile.SYMTYPE, 0o777).linkname = target

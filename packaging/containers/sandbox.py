@@ -177,9 +177,12 @@ class Container:
         enter = ["nsenter", f"--net=/run/netns/{self.id}", "unshare", f"--root={self.root}"]
         return [*enter, "--setuid", user, "--setgid", group, *words]
 
+    def main_command(self, words: list[str]) -> list[str]:
+        return self.command(words)
+
     def start(self, arguments: list[str], image: Image = IMAGE) -> "subprocess.Popen[str]":
         with open(WORK / f"{self.id}.log", "a") as log:
-            command = self.command(image.entrypoint + arguments)
+            command = self.main_command(image.entrypoint + arguments)
             self.process = subprocess.Popen(
                 command, env=self.env, stdin=subprocess.PIPE, stdout=log, stderr=log, text=True
             )

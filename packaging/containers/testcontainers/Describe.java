@@ -80,6 +80,7 @@ public class Describe {
         line.setAccessible(true);
         asked.put("env", container.getEnvMap());
         asked.put("command", container.getCommandParts());
+        asked.put("port", container.getExposedPorts().get(0));
         asked.put("line", line.get(waiting));
     }
 }
