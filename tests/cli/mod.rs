@@ -21,5 +21,6 @@ mod secured_clusters;
 mod security;
 pub mod served;
 mod signals;
+mod temporary;
 pub mod terminal;
 mod topics;

@@ -3,9 +3,9 @@
 
 use std::path::Path;
 
-use super::ServeArgs;
 use super::join::Join;
 use super::secure::{self, Options, Security};
+use super::{ServeArgs, temporary};
 use crate::startup::given::Given;
 use crate::startup::kafka_variables::KafkaVariables;
 use crate::{config_import, files, startup};
@@ -21,6 +21,7 @@ pub(super) struct Configuration {
     pub settings: Settings,
     pub security: Option<Security>,
     pub variables: KafkaVariables,
+    pub is_temporary: bool,
 }
 
 pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
@@ -46,8 +47,20 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
         set,
         ..startup::of_environment()
     };
+    if args.temporary && !Given::of(&inputs).has_data_dirs() {
+        inputs
+            .set
+            .push(format!("log.dirs={}", temporary::new_path()?));
+    }
     let variables = KafkaVariables::add_to(&mut inputs, args.kafka_variables)?;
     let given = Given::of(&inputs);
+    if args.temporary && given.joins() {
+        return Err(
+            "error: a temporary broker cannot join a cluster, which would lose its replicas\n \
+             = help: remove --join and `controller.quorum.bootstrap.servers`, or --temporary"
+                .into(),
+        );
+    }
     // If this fails, loading all of it reports the reason.
     let data = given.data_dir();
     let security = match data {
@@ -58,6 +71,7 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
                 joins: given.joins(),
                 has_secret: given.has("cluster.secret"),
                 is_member: args.join.is_some(),
+                is_temporary: args.temporary,
             },
         )
         .map_err(|why| format!("error: {why}"))?,
@@ -75,9 +89,11 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
         Some(address) => Some(address.as_str()),
         None => (security.is_some() && !given.has(LISTENERS)).then_some("localhost:9092"),
     };
+    let for_tests = temporary::DEFAULTS.into_iter().filter(|_| args.temporary);
     let mut added: Vec<String> = security
         .iter()
         .flat_map(Security::settings)
+        .chain(for_tests.map(|(key, value)| (key, value.to_owned())))
         .filter(|(key, _)| !given.has(key))
         .map(|(key, value)| format!("{key}={value}"))
         .collect();
@@ -89,6 +105,9 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
     };
     variables.check(&settings)?;
     let config = BrokerConfig::of(&settings);
+    if args.temporary {
+        temporary::check(&config)?;
+    }
     if args.secure
         && let Some(open) = open_listener(&config)
     {
@@ -116,6 +135,7 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
             settings,
             security,
             variables,
+            is_temporary: args.temporary,
         }),
     }
 }

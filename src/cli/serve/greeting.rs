@@ -22,10 +22,19 @@ pub(super) fn listening(node: &Node) -> Vec<(&str, String)> {
     .collect()
 }
 
-/// Prints the greeting. Uses its own thread, because a terminal or pipe that is not read must not
-/// keep the broker from stopping.
 pub(super) fn greet(node: &Node, standing: Option<Standing>, access: Option<Access>) {
-    let text = greeting(node, standing, access);
+    say_in_background(greeting(node, standing, access));
+}
+
+/// Prints one line for a program: the value for `bootstrap.servers`.
+pub(super) fn say_address(node: &Node) {
+    if let Some(address) = own_address(node) {
+        say_in_background(format!("{address}\n"));
+    }
+}
+
+/// A terminal or pipe that is not read must not keep the broker from stopping.
+fn say_in_background(text: String) {
     let _ = std::thread::Builder::new().spawn(move || say(&text));
 }
 

@@ -7,6 +7,7 @@ mod join;
 pub(crate) mod private;
 mod secure;
 mod signals;
+mod temporary;
 
 use std::fmt::Display;
 use std::path::PathBuf;
@@ -25,6 +26,7 @@ use self::greeting::{greet, listening, say};
 use self::join::{Join, JoinParser};
 use self::secure::{ADMINISTRATOR, Prepared, Security};
 use self::signals::Signals;
+use self::temporary::TemporaryData;
 use super::files;
 use super::output::note;
 use super::startup::kafka_variables::SWITCH;
@@ -46,35 +48,36 @@ const EXAMPLES: &str = "Examples:
   klamm serve                                     # on localhost:9092, data in ./klamm-data
   klamm serve --listen 0.0.0.0:9092 --data /var/lib/klamm
   klamm serve --secure                            # with TLS, passwords and access control
+  klamm serve --temporary --listen 127.0.0.1:0    # for one test; prints its address
   klamm serve --join 127.0.0.1:9092 --listen 127.0.0.1:9093 --data two
   klamm serve --config klamm.toml --set num.partitions=6
   klamm serve --config klamm.toml --check         # show all values and their sources
 
-Set configuration keys in the file, as environment variables (log.retention.hours is
+Set configs in the file, as environment variables (log.retention.hours is
 KLAMM_LOG_RETENTION_HOURS) or with --set. Later sources in this list override earlier ones;
---listen, --data, --join and --secret-file override all. 'klamm config keys' lists the keys.";
+--listen, --data, --join and --secret-file override all. 'klamm config keys' lists all configs.";
 
 /// Run a broker
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ServeArgs {
-    /// Configuration file in TOML. config/klamm.toml in the source shows every key
+    /// Configuration file in TOML. config/klamm.toml in the source shows every config
     #[arg(long, value_name = "FILE", value_parser = files::path(), env = "KLAMM_CONFIG")]
     config: Option<PathBuf>,
-    /// Address to listen on; 0.0.0.0 is every interface. Sets the key `listeners`, and keeps its
+    /// Address to listen on; 0.0.0.0 is every interface. Sets `listeners`, and keeps its
     /// protocol if all configured listeners are secured
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     listen: Option<String>,
-    /// Data directory. Sets the key `log.dirs`
+    /// Data directory. Sets `log.dirs`
     #[arg(long, value_name = "DIR")]
     data: Option<String>,
-    /// Join the cluster of another node, if the data directory is empty. Sets the key
+    /// Join the cluster of another node, if the data directory is empty. Sets
     /// `controller.quorum.bootstrap.servers`. Other users of the machine can see a secret here;
     /// prefer --secret-file or the variable KLAMM_CLUSTER_SECRET
     #[arg(long, value_name = "HOST:PORT[/SECRET]", value_parser = JoinParser)]
     join: Option<Join>,
     /// File with the cluster secret, which nodes on other machines and secured nodes need to join.
-    /// Sets the key `cluster.secret`; a second line sets `cluster.previous.secret`
+    /// Sets `cluster.secret`; a second line sets `cluster.previous.secret`
     #[arg(long, value_name = "FILE", value_parser = files::path(), env = "KLAMM_SECRET_FILE")]
     secret_file: Option<PathBuf>,
     /// Create a secured cluster, or join one: all connections use TLS, clients must log in, and access
@@ -82,6 +85,10 @@ pub struct ServeArgs {
     /// password, and files for clients in DATA/security. Later starts need no option
     #[arg(long, env = "KLAMM_SECURE", value_parser = BoolishValueParser::new())]
     secure: bool,
+    /// Run a broker for one test: it prints only its address, when it is ready. Groups start without
+    /// a delay, and all data is deleted when it ends. A data directory, if you name one, must not exist
+    #[arg(long)]
+    temporary: bool,
     /// User of a new cluster, in the form of `kafka-storage format`; can be repeated. Without a
     /// mechanism, the user gets SCRAM-SHA-256 and SCRAM-SHA-512
     #[arg(
@@ -91,7 +98,7 @@ pub struct ServeArgs {
         hide_env_values = true
     )]
     add_scram: Vec<String>,
-    /// Set a configuration key; can be repeated
+    /// Set a config; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// Apply the KAFKA_* variables of Kafka's container images, or ignore them [default: apply them
@@ -168,6 +175,15 @@ pub fn run(args: ServeArgs) -> ExitCode {
     for warning in warnings {
         warn!("{warning}");
     }
+    let config = BrokerConfig::of(&configuration.settings);
+    let temporary = args
+        .temporary
+        .then(|| TemporaryData::create(config.node.data_dirs()));
+    // It is dropped after the runtime, when nothing writes any more.
+    let _temporary = match temporary.transpose() {
+        Ok(temporary) => temporary,
+        Err(problem) => return wrong(format!("error: {problem}")),
+    };
     let runtime = match workers::runtime_for(workers::processors())
         .thread_name("worker")
         .build()
@@ -190,6 +206,7 @@ async fn serve(
         settings,
         security,
         variables,
+        is_temporary,
     }: Configuration,
     logging: Arc<Logging>,
     password: Option<String>,
@@ -253,7 +270,11 @@ async fn serve(
             let image = node.broker().metadata.image();
             Some(secured.access(&server, own, has_returned, image.access()))
         });
-        greet(&node, node.standing().await, access);
+        if is_temporary {
+            greeting::say_address(&node);
+        } else {
+            greet(&node, node.standing().await, access);
+        }
         supervisor::ready(&status(&node));
         let failure = tokio::select! {
             signal = signals.next() => {

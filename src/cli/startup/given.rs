@@ -54,6 +54,11 @@ impl<'a> Given<'a> {
         self.has(NODES)
     }
 
+    /// Whether the user has chosen the data directories.
+    pub fn has_data_dirs(&self) -> bool {
+        DATA.iter().any(|key| self.has(key))
+    }
+
     /// The first data directory. `None` if the values for it are not valid.
     pub fn data_dir(&self) -> Option<PathBuf> {
         let in_file = DATA.iter().filter_map(|key| {

@@ -65,6 +65,8 @@ pub(super) struct Options {
     pub has_secret: bool,
     /// `--join`
     pub is_member: bool,
+    /// `--temporary`
+    pub is_temporary: bool,
 }
 
 /// A secured node.
@@ -80,6 +82,8 @@ pub(super) struct Security {
     has_secret: bool,
     /// Whether the cluster exists already, and the administrator may have another password.
     is_member: bool,
+    /// Then it leaves no profile in the home of its user.
+    is_temporary: bool,
 }
 
 /// How users get access to the node.
@@ -98,6 +102,7 @@ impl Security {
             joins,
             has_secret,
             is_member,
+            is_temporary,
         } = options;
         // Clients use absolute paths, because they run in other directories.
         let data = std::path::absolute(data).unwrap_or_else(|_| data.to_owned());
@@ -153,6 +158,7 @@ impl Security {
             is_wanted,
             has_secret,
             is_member,
+            is_temporary,
         }))
     }
 
@@ -299,6 +305,7 @@ impl Prepared<'_> {
             is_new,
             is_wanted,
             is_member,
+            is_temporary,
             ..
         } = self.security;
         let (java, librdkafka) = (self.security.path(JAVA), self.security.path(LIBRDKAFKA));
@@ -316,7 +323,11 @@ impl Prepared<'_> {
             let (java_text, librdkafka_text) = (login(server).java(), login(server).librdkafka());
             let written = replace_file(Path::new(&java), &java_text, PRIVATE)
                 .and_then(|()| replace_file(Path::new(&librdkafka), &librdkafka_text, PRIVATE));
-            let profile = write_profile(&own.to_string(), &login(&own.to_string()).profile());
+            let profile = if *is_temporary {
+                None
+            } else {
+                write_profile(&own.to_string(), &login(&own.to_string()).profile())
+            };
             return match written {
                 Ok(()) => self.first_access(
                     (&java, &java_text),
@@ -423,6 +434,7 @@ mod tests {
             joins,
             has_secret: false,
             is_member: joins,
+            is_temporary: false,
         };
         Security::of(data, options)
     }
