@@ -1,4 +1,4 @@
-//! The limits for schemas and their records. `docs/schemas.md` states them.
+//! The limits for schemas and their records. `docs/schema-formats.md` states them.
 //!
 //! Work is counted in steps. A step takes about as long as comparing two short names.
 

@@ -209,6 +209,11 @@ impl Verify {
                 None => format!("{read}. They are intact, but the bucket has no restore point.\n"),
             }
         })?;
+        if self.at.is_none() {
+            note(
+                "Deleted topics were not read. To verify one, use --at with a time before its deletion.",
+            );
+        }
         let tip = match self.at {
             Some(_) => "'klamm backup list' shows the other restore points",
             None => {

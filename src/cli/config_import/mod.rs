@@ -81,7 +81,8 @@ pub fn import(text: &str) -> Imported {
         conversion.convert(name, value);
     }
     if !given.contains_key("listeners") {
-        let why = "without this key, Kafka listens on all interfaces, and klamm only on localhost";
+        let why =
+            "without this config, Kafka listens on all interfaces, and klamm only on localhost";
         conversion.note("listeners", "", why);
     }
     while let Some((key, why)) = conflict(&conversion.kept) {

@@ -106,11 +106,11 @@ fn unsupported_keys_become_notes() {
         ),
     ] {
         let mut told = what(&format!("{text}\n"));
-        told.retain(|told| !told.starts_with("listeners: without this key"));
+        told.retain(|told| !told.starts_with("listeners: without this config"));
         assert_eq!(told, [note], "{text}");
     }
     assert!(
-        what("num.partitions=3")[0].starts_with("listeners: without this key"),
+        what("num.partitions=3")[0].starts_with("listeners: without this config"),
         "what is not said changes too"
     );
     assert_eq!(what("listeners=PLAINTEXT://:9092"), [""; 0]);

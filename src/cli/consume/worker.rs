@@ -83,7 +83,8 @@ impl Worker {
         if !has_start {
             note(format!(
                 "Group {} has not read {} yet, and begins there as share.auto.offset.reset says: by default at the end. \
-                 --from-beginning reads existing records if the group has no other members.",
+                 To read existing records, stop its members and run 'klamm group reset-offsets'. \
+                 A new group without other members only needs --from-beginning.",
                 escaped(&self.group),
                 plural(new.len() as i64, "partition")
             ));

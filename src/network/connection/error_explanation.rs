@@ -54,7 +54,9 @@ pub fn explain(code: ErrorCode) -> Option<&'static str> {
         FencedInstanceId => "another member with the same group.instance.id has joined",
         GroupMaxSizeReached => "the group already has the maximum number of members",
         InvalidSessionTimeout => "the session timeout is outside the broker's limits",
-        InconsistentGroupProtocol => "the members of the group have no common assignor",
+        InconsistentGroupProtocol => {
+            "the members of the group have no common assignor, or it is another type of group"
+        }
         _ => return None,
     })
 }
