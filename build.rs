@@ -1,5 +1,5 @@
 //! Names the commit that klamm is built from, links a debug build for quick starts, and ends builds
-//! for other systems than Linux early.
+//! for other systems than Linux and macOS early.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,16 +14,20 @@ fn main() {
     for path in SOURCES {
         println!("cargo::rerun-if-changed={path}");
     }
-    if std::env::var("CARGO_CFG_TARGET_OS").is_ok_and(|system| system != "linux") {
+    let system = std::env::var("CARGO_CFG_TARGET_OS").unwrap_or_default();
+    if system != "linux" && system != "macos" {
         println!(
-            "cargo::error=klamm runs on Linux only; on other systems, run it in a container or a virtual machine"
+            "cargo::error=klamm builds for Linux and macOS only; on other systems, run it in a container or a virtual machine"
         );
         return;
     }
     // The tests start a debug build thousands of times, and each start would relocate half a million addresses.
     let is_static =
         std::env::var("CARGO_CFG_TARGET_FEATURE").is_ok_and(|it| it.contains("crt-static"));
-    if !is_static && std::env::var("PROFILE").is_ok_and(|profile| profile == "debug") {
+    if system == "linux"
+        && !is_static
+        && std::env::var("PROFILE").is_ok_and(|profile| profile == "debug")
+    {
         println!("cargo::rustc-link-arg-bins=-no-pie");
     }
     let (commit, modified) = match archived().or_else(packaged) {

@@ -6,11 +6,13 @@ use std::process::ExitCode;
 
 /// Returns freed memory to the system continuously and separates small allocations of many threads;
 /// glibc's allocator does neither.
+#[cfg(target_os = "linux")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Without a background thread, the allocator frees memory only while it is used, so an idle broker
 /// would keep the memory of its last burst.
+#[cfg(target_os = "linux")]
 // SAFETY: the allocator reads exactly this symbol and expects a pointer to a zero-terminated string.
 #[unsafe(export_name = "_rjem_malloc_conf")]
 pub static MALLOC_CONF: Option<&'static std::ffi::c_char> =

@@ -31,10 +31,10 @@ fn build(directory: &Path, system: &str) -> String {
 
 #[test]
 fn other_systems_are_refused_in_one_sentence() {
-    let told = build(Path::new(SOURCE), "macos");
+    let told = build(Path::new(SOURCE), "windows");
     let errors: Vec<&str> = told.lines().filter(|line| line.contains("error")).collect();
     assert_eq!(errors.len(), 1, "{told}");
-    assert!(errors[0].starts_with("cargo::error=klamm runs on Linux only"));
+    assert!(errors[0].starts_with("cargo::error=klamm builds for Linux and macOS only"));
     assert!(!told.contains("BUILD_COMMIT"));
 }
 

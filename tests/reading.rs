@@ -119,7 +119,7 @@ fn the_oldest_kernel_serves_old_records_and_groups() {
     for entry in fs::read_dir(broker.log_of("old", 0)).unwrap() {
         let file = File::open(entry.unwrap().path()).unwrap();
         file.sync_all().unwrap();
-        rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+        klamm_base::system::system().forget_cache(&file);
     }
     broker.start_again();
     let mut client = Client::connect(broker.address());

@@ -89,9 +89,13 @@ pub async fn reader_gone() -> CliError {
     const INTERVAL: Duration = Duration::from_millis(200);
     let stdout = io::stdout();
     loop {
-        let mut polled = [PollFd::new(&stdout, PollFlags::empty())];
+        // macOS reports nothing unless an event is asked for, and calls a closed pipe a hang-up.
+        let mut polled = [PollFd::new(&stdout, PollFlags::OUT)];
         let at_once = Timespec::default();
-        if poll(&mut polled, Some(&at_once)).is_ok() && polled[0].revents().contains(PollFlags::ERR)
+        if poll(&mut polled, Some(&at_once)).is_ok()
+            && polled[0]
+                .revents()
+                .intersects(PollFlags::ERR | PollFlags::HUP)
         {
             return CliError::Output(ErrorKind::BrokenPipe.into());
         }

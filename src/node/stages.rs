@@ -14,7 +14,7 @@ use super::{Machine, StartError, Upkeep, last_start, others};
 use klamm_base::config::protection::DOWNGRADE;
 use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
 use klamm_base::disk::{Disk, GuardedDisk};
-use klamm_base::kernel;
+use klamm_base::system::system;
 use klamm_base::tasks::{blocking, catching, spawn_vital_thread, step_aside};
 use klamm_broker::membership::lifecycle::{self, Registration};
 use klamm_broker::{Broker, cluster_view::publisher, upkeep::periodic};
@@ -23,13 +23,10 @@ use klamm_controller::quorum::MetadataChange;
 use klamm_network::connection::Address;
 use klamm_storage::{FileCache, Log, LogManager, LogManagerConfig, LogSettings};
 
-/// Warns about an old kernel, and about configured values that are useless or dangerous.
+/// Warns about an unsuitable system, and about configured values that are useless or dangerous.
 pub(super) fn warn_about(settings: &Settings) {
-    if kernel::version() < kernel::OLDEST {
-        let (major, minor) = kernel::OLDEST;
-        warn!(
-            "this Linux kernel is older than {major}.{minor}, the oldest that klamm is tested on; upgrade it if reads or writes fail"
-        );
+    if let Some(warning) = system().warning() {
+        warn!("{warning}");
     }
     for (key, value, why) in settings.without_effect() {
         warn!(key, value, "a configured value has no effect: {why}");

@@ -17,6 +17,7 @@ use std::sync::{Arc, Weak};
 use crate::page_tables::{MapTables, PageTables};
 use klamm_base::disk::{Disk, DiskFile, DiskMap, OpenMode};
 use klamm_base::memory::Share;
+use klamm_base::system::{raise_descriptor_limit, system};
 use klamm_base::tasks::{DiskMutex, step_aside};
 
 /// A cache of open files; see the module.
@@ -85,22 +86,8 @@ impl FileCache {
     /// descriptors to the hard limit. Leaves three fifths of the descriptors, mainly for
     /// connections, and half of the maps to the rest of the process.
     pub fn capacity_of_process() -> usize {
-        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-        let limit = getrlimit(Resource::Nofile);
-        let raised = Rlimit {
-            current: limit.maximum,
-            maximum: limit.maximum,
-        };
-        let descriptors = match setrlimit(Resource::Nofile, raised) {
-            Ok(()) => limit.maximum,
-            Err(_) => limit.current,
-        };
-        let descriptors = descriptors.map_or(usize::MAX, |n| n as usize) / 5 * 2;
-        let maps = std::fs::read_to_string("/proc/sys/vm/max_map_count").ok();
-        let maps = maps
-            .and_then(|text| text.trim().parse::<usize>().ok())
-            .unwrap_or(65_530)
-            / 2;
+        let descriptors = raise_descriptor_limit() as usize / 5 * 2;
+        let maps = system().max_maps().unwrap_or(65_530) / 2;
         descriptors.min(maps).clamp(64, 1 << 20)
     }
 

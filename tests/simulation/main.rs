@@ -1,5 +1,7 @@
 //! Clusters on simulated disks and clocks, under seeded faults.
 
+#![cfg(target_os = "linux")]
+
 mod mishaps;
 mod simulator;
 mod stepwise;

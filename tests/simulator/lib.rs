@@ -1,4 +1,4 @@
-//! Runs unchanged code in simulated time, so that a seed repeats a run exactly (decision 67).
+//! Runs unchanged code in simulated time, so that a seed repeats a run exactly (decision 9).
 //!
 //! A test program that links this crate gets its own versions of the C library's [`calls`] for threads, clocks,
 //! TCP and random bytes. In the threads of [`run`], they ask a simulated [`kernel`]. All other threads get the
@@ -8,6 +8,8 @@
 //! - Exactly one thread runs at a time ([`turns`]). It can lose its turn only in one of these calls.
 //! - Each call takes some microseconds. If all threads wait, the time jumps to the next timer or packet.
 //! - No choice depends on a memory address, the real time, or the real scheduler.
+
+#![cfg(target_os = "linux")]
 
 mod calls;
 pub mod child;

@@ -10,12 +10,10 @@
 use std::fs::File;
 use std::io::{self};
 use std::net::Ipv4Addr;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-
-use rustix::thread::move_into_link_name_space;
 
 use crate::support::skip::skip;
 
@@ -48,7 +46,7 @@ impl Network {
         Self::create(hosts)
             .inspect_err(|error| {
                 skip(&format!(
-                    "network faults need root and the command `ip`: {error}"
+                    "network faults need Linux, root and the command `ip`: {error}"
                 ))
             })
             .ok()
@@ -159,11 +157,22 @@ fn own_namespace() -> io::Result<File> {
     File::open("/proc/thread-self/ns/net")
 }
 
+#[cfg(target_os = "linux")]
 fn enter(namespace: &File) -> io::Result<()> {
-    Ok(move_into_link_name_space(namespace.as_fd(), None)?)
+    use std::os::fd::AsFd;
+    Ok(rustix::thread::move_into_link_name_space(
+        namespace.as_fd(),
+        None,
+    )?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn enter(_namespace: &File) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 fn enter_new_namespace() -> io::Result<File> {
+    #[cfg(target_os = "linux")]
     // SAFETY: this flag changes no memory and no file descriptors.
     if unsafe { libc::unshare(libc::CLONE_NEWNET) } != 0 {
         return Err(io::Error::last_os_error());

@@ -9,15 +9,6 @@ use std::process::Command;
 
 use crate::support::skip::skip;
 
-#[cfg(target_arch = "x86_64")]
-const LAST_CALL: u32 = libc::SYS_rseq as u32;
-#[cfg(not(target_arch = "x86_64"))]
-const LAST_CALL: u32 = 293;
-/// `MADV_KEEPONFORK`; later ones are numbered on.
-const LAST_ADVICE: u32 = 19;
-/// `MADV_HWPOISON`; advice from here on is older again.
-const TEST_ADVICE: u32 = 100;
-
 /// Has the command run as on the older kernel.
 pub fn pretend(command: &mut Command) {
     // SAFETY: between fork and exec only system calls are made, and the filter lies on the stack.
@@ -35,7 +26,21 @@ pub fn is_possible() -> bool {
     possible
 }
 
+#[cfg(not(target_os = "linux"))]
 fn install() -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(target_os = "linux")]
+fn install() -> io::Result<()> {
+    #[cfg(target_arch = "x86_64")]
+    const LAST_CALL: u32 = libc::SYS_rseq as u32;
+    #[cfg(not(target_arch = "x86_64"))]
+    const LAST_CALL: u32 = 293;
+    /// `MADV_KEEPONFORK`; later ones are numbered on.
+    const LAST_ADVICE: u32 = 19;
+    /// `MADV_HWPOISON`; advice from here on is older again.
+    const TEST_ADVICE: u32 = 100;
     const CALL: u32 = 0;
     const THIRD_ARGUMENT: u32 = 16 + 2 * 8;
     let load = |offset| step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset, 0, 0);
@@ -69,6 +74,7 @@ fn install() -> io::Result<()> {
     Ok(())
 }
 
+#[cfg(target_os = "linux")]
 fn step(code: u32, k: u32, jt: u8, jf: u8) -> libc::sock_filter {
     libc::sock_filter {
         code: code as u16,

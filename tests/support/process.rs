@@ -15,7 +15,7 @@ use std::sync::{Arc, Condvar, Mutex, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 
 #[path = "network.rs"]
@@ -496,13 +496,13 @@ impl BrokerProcess {
     /// Stops the process without ending it (SIGSTOP).
     pub fn pause(&self) {
         self.signal(Signal::STOP);
-        // The other threads still answer requests until one thread has taken the signal.
+        // The threads still answer requests until they have taken the signal.
+        let pid = Pid::from_raw(self.pid() as i32).expect("not 0");
+        let stopped = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         super::waiting::wait_until("the broker is paused", || {
-            let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid()));
-            threads.expect("its threads").flatten().any(|thread| {
-                std::fs::read_to_string(thread.path().join("status"))
-                    .is_ok_and(|status| status.contains("State:\tT"))
-            })
+            waitid(WaitId::Pid(pid), stopped)
+                .expect("it is a child")
+                .is_some()
         });
     }
 

@@ -197,6 +197,31 @@ fn nodes_start_work_only_through_base_tasks() {
 }
 
 #[test]
+fn what_differs_by_system_is_in_one_folder() {
+    let exempt = [
+        "base/system/",
+        // Only the binary can choose the allocator.
+        "main.rs",
+        // An option that reqwest has only on Linux.
+        "tier/store/cloud/http.rs",
+        // It runs only in Docker.
+        "broker/cluster_view/endpoints/container.rs",
+    ];
+    let marks = ["target_os", "\"/proc", "\"/sys/"];
+    let mut found = Vec::new();
+    for (path, text) in sources() {
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let mut lines = code.lines().filter(|line| !line.contains("all(test,"));
+        if lines.any(|line| marks.iter().any(|it| line.contains(it)))
+            && !exempt.iter().any(|it| path.starts_with(it))
+        {
+            found.push(path);
+        }
+    }
+    assert!(found.is_empty(), "use a method of base/system: {found:#?}");
+}
+
+#[test]
 fn nothing_is_left_unfinished() {
     // Written so that this list is not one of them.
     let marks = [

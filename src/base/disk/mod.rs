@@ -10,7 +10,6 @@
 //! - after an error of a write or a sync, the contents on the disk are unknown.
 
 mod guarded;
-mod page_cache;
 mod page_faults;
 mod real;
 pub mod simulated;
@@ -85,13 +84,19 @@ pub trait Disk: Send + Sync + 'static {
     fn exists(&self, path: &Path) -> bool;
     /// Makes creations, renames and removals in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Makes everything written so far to the file system of `path` durable, including names.
+    /// Makes everything written so far below the directory `path` durable, including names.
     fn sync_all(&self, path: &Path) -> io::Result<()>;
     /// Size and free space of the file system of `path`.
     fn space(&self, path: &Path) -> io::Result<Space>;
     /// Takes the exclusive lock on a file without waiting. Creates the file and writes `note` to
     /// it, for error messages of the next process that tries.
     fn lock(&self, path: &Path, note: &str) -> io::Result<LockAttempt>;
+
+    /// Whether [`Self::sync_all`] is one call for the whole file system, and [`DiskFile::check_file_system`]
+    /// finds its failed writes.
+    fn syncs_file_systems(&self) -> bool {
+        false
+    }
 
     /// Identifies a file together with the mount that caches its file system. If two processes of
     /// one boot get the same text, the second one sees all that the first one wrote there, and the
@@ -202,7 +207,8 @@ pub trait DiskFile: Send + Sync {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
     fn sync_data(&self) -> io::Result<()>;
     /// Fails if the system could not write any file of this file system since this one was opened,
-    /// even if another program has seen the failure. Syncs the file system.
+    /// even if another program has seen the failure. Syncs the file system. Both need
+    /// [`Disk::syncs_file_systems`].
     fn check_file_system(&self) -> io::Result<()> {
         Ok(())
     }

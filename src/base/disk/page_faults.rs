@@ -238,7 +238,7 @@ fn replace_page(address: usize, entry: &Entry) -> bool {
         mapped != libc::MAP_FAILED
     };
     // SAFETY: the thread's own `errno`, which a handler has to leave as it was.
-    let errno = unsafe { libc::__errno_location() };
+    let errno = unsafe { crate::system::errno_location() };
     let before = unsafe { *errno };
     let replaced = replace(address / page * page, page) || replace(start, end - start);
     unsafe { *errno = before };

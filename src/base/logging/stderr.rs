@@ -15,8 +15,8 @@ use tracing_subscriber::fmt::MakeWriter;
 
 /// How long a reader may be slow before lines are dropped.
 const PATIENCE: Duration = Duration::from_millis(100);
-/// A pipe that is ready takes this many bytes without blocking (`PIPE_BUF`).
-const CHUNK: usize = 4096;
+/// A pipe that is ready takes this many bytes without blocking.
+const CHUNK: usize = libc::PIPE_BUF;
 
 /// Writes lines to a file, pipe, socket or terminal as long as it takes them.
 pub(super) struct Lines<F> {

@@ -1,8 +1,6 @@
 //! The budget of memory: every use that grows with load or data has a share of the process' limit.
 //! `docs/sizing.md` says what happens when a share is used up.
 
-mod limit;
-
 use std::sync::LazyLock;
 
 /// The memory is divided into this many parts.
@@ -90,6 +88,6 @@ const _: () = {
 
 /// The limit as it was at the start.
 pub fn total() -> u64 {
-    static TOTAL: LazyLock<u64> = LazyLock::new(limit::of_process);
+    static TOTAL: LazyLock<u64> = LazyLock::new(|| crate::system::system().memory());
     *TOTAL
 }

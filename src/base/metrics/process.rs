@@ -1,7 +1,6 @@
 //! Metrics of the process: CPU, memory, file descriptors and the threads of the runtime. They are
 //! read in each scrape.
 
-use std::fs;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -9,6 +8,7 @@ use tokio::runtime::RuntimeMetrics;
 
 use super::def::metrics;
 use super::samples::Samples;
+use crate::system::{cpu_time, system};
 use crate::tasks::Reserve;
 use crate::tasks::workers::processors;
 use crate::time::Mono;
@@ -102,7 +102,9 @@ impl Process {
     pub fn collect(&self, out: &mut Samples) {
         out.add(&BUILD_INFO, &[env!("CARGO_PKG_VERSION").into()], 1);
         collect_process(out);
-        collect_allocator(out);
+        for (kind, bytes) in system().allocator_bytes() {
+            out.add(&ALLOCATOR, &[kind.into()], bytes);
+        }
         let workers = self.runtime.num_workers();
         let busy = (0..workers)
             .map(|worker| self.runtime.worker_total_busy_duration(worker))
@@ -130,127 +132,35 @@ impl Process {
     }
 }
 
-/// Metrics from `/proc`. Unreadable values are omitted.
+/// Leaves out what the system does not reveal.
 fn collect_process(out: &mut Samples) {
-    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    if let Some(Stat {
-        cpu_ticks,
-        threads,
-        start_ticks,
-        virtual_bytes,
-    }) = Stat::parse(&read("/proc/self/stat"))
-    {
-        let ticks_per_second = rustix::param::clock_ticks_per_second() as f64;
-        out.add_real(&CPU, &[], cpu_ticks as f64 / ticks_per_second);
-        out.add(&THREADS, &[], threads);
-        out.add(&VIRTUAL, &[], virtual_bytes);
-        if let Some(booted) = read("/proc/stat")
-            .lines()
-            .find_map(|line| line.strip_prefix("btime ")?.parse::<f64>().ok())
-        {
-            out.add_real(
-                &START_TIME,
-                &[],
-                booted + start_ticks as f64 / ticks_per_second,
-            );
-        }
-    }
-    let status = read("/proc/self/status");
-    for (metric, field) in [(&RESIDENT, "VmRSS:"), (&ANONYMOUS, "RssAnon:")] {
-        if let Some(kib) = status
-            .lines()
-            .find_map(|line| first_number(line.strip_prefix(field)?))
-        {
-            out.add(metric, &[], kib * 1024);
-        }
-    }
-    let io = read("/proc/self/io");
-    for (metric, field) in [(&DISK_READ, "read_bytes:"), (&DISK_WRITTEN, "write_bytes:")] {
-        let mut values = io.lines().filter_map(|line| line.strip_prefix(field));
-        if let Some(bytes) = values.next().and_then(first_number) {
-            out.add(metric, &[], bytes);
-        }
-    }
-    if let Some(open) = open_descriptors() {
-        out.add(&OPEN_FDS, &[], open);
-    }
+    out.add_real(&CPU, &[], cpu_time().as_secs_f64());
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
     out.add(&MAX_FDS, &[], limit.unwrap_or(u64::MAX));
-}
-
-/// Since Linux 6.2, the size of this directory is the number of descriptors. Counting a hundred
-/// thousand entries would take too long.
-fn open_descriptors() -> Option<u64> {
-    let directory = "/proc/self/fd";
-    match fs::metadata(directory).ok()?.len() {
-        0 => Some(fs::read_dir(directory).ok()?.count() as u64),
-        open => Some(open),
-    }
-}
-
-fn collect_allocator(out: &mut Samples) {
-    use tikv_jemalloc_ctl::{epoch, stats};
-    // jemalloc updates its statistics only when the epoch advances.
-    if epoch::advance().is_err() {
+    let Ok(usage) = system().usage_of(std::process::id()) else {
         return;
+    };
+    out.add(&THREADS, &[], usage.threads);
+    out.add(&VIRTUAL, &[], usage.virtual_bytes);
+    if let Some(started_at) = usage.started_at {
+        out.add_real(&START_TIME, &[], started_at.as_secs_f64());
     }
-    let figures = [
-        ("allocated", stats::allocated::read()),
-        ("active", stats::active::read()),
-        ("resident", stats::resident::read()),
-        ("retained", stats::retained::read()),
-    ];
-    for (kind, bytes) in figures {
-        if let Ok(bytes) = bytes {
-            out.add(&ALLOCATOR, &[kind.into()], bytes);
+    for (metric, value) in [
+        (&RESIDENT, usage.resident_bytes),
+        (&ANONYMOUS, usage.anonymous_bytes),
+        (&DISK_READ, usage.disk_read_bytes),
+        (&DISK_WRITTEN, usage.disk_written_bytes),
+        (&OPEN_FDS, usage.descriptors),
+    ] {
+        if let Some(value) = value {
+            out.add(metric, &[], value);
         }
     }
-}
-
-/// The exported fields of `/proc/self/stat`.
-#[derive(Debug, PartialEq, Eq)]
-struct Stat {
-    cpu_ticks: u64,
-    threads: u64,
-    start_ticks: u64,
-    virtual_bytes: u64,
-}
-
-impl Stat {
-    fn parse(text: &str) -> Option<Stat> {
-        // The second field is the process name in parentheses, which may contain any character. The
-        // third field follows the last parenthesis.
-        let fields: Vec<&str> = text.rsplit_once(')')?.1.split_ascii_whitespace().collect();
-        let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
-        Some(Stat {
-            cpu_ticks: field(14)? + field(15)?,
-            threads: field(20)?,
-            start_ticks: field(22)?,
-            virtual_bytes: field(23)?,
-        })
-    }
-}
-
-fn first_number(text: &str) -> Option<u64> {
-    text.split_ascii_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn stat_is_parsed_if_the_name_has_parentheses() {
-        let text = "7 (a) b) S 1 7 7 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 9 0 1234 5000000 300 18446744073709551615 1 1";
-        let expected = Stat {
-            cpu_ticks: 300,
-            threads: 9,
-            start_ticks: 1234,
-            virtual_bytes: 5_000_000,
-        };
-        assert_eq!(Stat::parse(text), Some(expected));
-        assert_eq!(Stat::parse("7 (a"), None);
-    }
 
     #[tokio::test]
     async fn process_metrics_are_exported() {

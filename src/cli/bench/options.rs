@@ -150,20 +150,13 @@ pub fn rate(text: &str) -> Result<f64, String> {
 
 /// Raises the soft limit on open files to the hard limit, for many connections.
 pub fn raise_descriptor_limit(needed: u64) -> Result<()> {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    let ceiling = limit.maximum.unwrap_or(u64::MAX);
+    let ceiling = klamm_base::system::raise_descriptor_limit();
     if ceiling < needed {
         return Err(BenchError::Usage(format!(
             "{needed} file descriptors are needed, but the limit is {ceiling} (ulimit -Hn)"
         )));
     }
-    let raised = Rlimit {
-        current: limit.maximum,
-        maximum: limit.maximum,
-    };
-    setrlimit(Resource::Nofile, raised)
-        .map_err(|e| BenchError::Usage(format!("cannot raise the limit on open files: {e}")))
+    Ok(())
 }
 
 #[cfg(test)]

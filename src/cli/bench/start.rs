@@ -145,6 +145,9 @@ impl Start {
         }
         thread::sleep(self.settle);
         let process = Process { pid: child.id() };
+        if !process.can_be_measured() {
+            return Ok(figure);
+        }
         figure.push(
             "start_cpu_ms",
             "CPU until now ms",

@@ -9,6 +9,8 @@ use rustix::process::Signal as Number;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
+use klamm_base::system::is_ignored;
+
 const ALL: [(Number, &str); 4] = [
     (Number::TERM, "SIGTERM"),
     (Number::INT, "SIGINT"),
@@ -26,11 +28,10 @@ pub(super) struct Signals(Vec<(Signal, &'static str)>);
 impl Signals {
     /// Handles the signals from now on, so that they no longer end the process immediately.
     pub(super) fn listen() -> io::Result<Self> {
-        let ignored = ignored();
         let kept = ALL.into_iter().filter(|(number, _)| {
             // `nohup` and `setsid` scripts start brokers that must outlive their terminal.
             let of_terminal = [Number::HUP, Number::QUIT].contains(number);
-            !of_terminal || ignored & 1 << (number.as_raw() - 1) == 0
+            !of_terminal || !is_ignored(*number)
         });
         kept.map(|(number, name)| Ok((signal(SignalKind::from_raw(number.as_raw()))?, name)))
             .collect::<io::Result<_>>()
@@ -59,12 +60,4 @@ impl Signals {
             first.elapsed() < SAME
         } {}
     }
-}
-
-/// The signals that the parent process has set to be ignored, one bit each.
-fn ignored() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .unwrap_or(0)
 }

@@ -5,7 +5,6 @@
 //! `writev` for everything that arrived, so the generator needs less of a small machine than any
 //! broker.
 
-use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -40,8 +39,7 @@ struct Run<'a> {
 /// Drives the lanes until all have sent their requests and received the responses. Without a window
 /// nothing is measured, and closed loops need a number of requests.
 pub fn drive(mut lanes: Vec<Lane>, window: Option<Window>, series: &mut [Series]) -> Result<()> {
-    // Otherwise the kernel rounds the timers of this thread by 50 µs.
-    let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1));
+    klamm_base::system::system().use_exact_timers();
     let mut run = Run {
         window,
         series,

@@ -278,7 +278,7 @@ impl StartingLine {
                 .expect("only this thread sets the start");
         }
         self.barrier.wait();
-        let read = || -> Result<_> { Ok((broker.cpu()?, Process::this().cpu()?)) };
+        let read = || -> Result<_> { Ok((broker.cpu()?, klamm_base::system::cpu_time())) };
         self.sleep_until(window.from);
         let before: (Option<Duration>, Duration) = read()?;
         self.sleep_until(window.to);

@@ -27,6 +27,7 @@ pub enum Undelivered {
 pub enum Links {
     Peers(Arc<Peers>),
     #[cfg(test)]
+    #[cfg_attr(all(test, not(target_os = "linux")), expect(dead_code))]
     Wires(super::testing::Wires),
 }
 

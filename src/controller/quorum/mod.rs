@@ -53,7 +53,7 @@ mod state_machine;
 mod status;
 #[cfg(test)]
 mod testing;
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests;
 mod timeouts;
 mod troubles;

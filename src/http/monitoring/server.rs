@@ -27,6 +27,7 @@ use tracing::{debug, warn};
 use super::admitted::Admitted;
 use super::routes::App;
 use klamm_base::bind::{BindError, bind, listen};
+use klamm_base::system::system;
 use klamm_base::tasks::{Panicked, catching, spawn_isolated};
 
 const MAX_CONNECTIONS: usize = 64;
@@ -155,7 +156,7 @@ async fn serve_connection(
     // Ignored: a broken socket fails at the first read or write anyway.
     let socket = SockRef::from(&stream);
     let _ = socket.set_tcp_nodelay(true);
-    let _ = socket.set_tcp_user_timeout(Some(SEND_TIMEOUT));
+    system().set_dead_after(&socket, SEND_TIMEOUT);
     let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(SEND_TIMEOUT));
     let answer = service_fn(move |request| {
         let answer = app.clone().answer(request);

@@ -10,6 +10,8 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
+use klamm_base::system::system;
+
 /// The kernel ends a connection whose bytes or probes are not acknowledged for this long. It then
 /// discards what is unsent, so that no request arrives minutes later.
 const DEAD_AFTER: Duration = Duration::from_secs(10);
@@ -44,6 +46,6 @@ fn configure(socket: TcpStream) -> io::Result<TcpStream> {
     // Emulators may lack these options. The timeouts of requests apply without them.
     let options = SockRef::from(&socket);
     let _ = options.set_tcp_keepalive(&PROBES);
-    let _ = options.set_tcp_user_timeout(Some(DEAD_AFTER));
+    system().set_dead_after(&options, DEAD_AFTER);
     Ok(socket)
 }

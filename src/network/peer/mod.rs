@@ -13,7 +13,6 @@
 mod address_book;
 pub mod handshake;
 pub mod kept_secret;
-mod machine_address;
 mod names;
 mod notices;
 pub mod occupant;

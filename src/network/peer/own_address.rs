@@ -8,8 +8,9 @@ use std::net::IpAddr;
 
 use tokio::sync::watch;
 
-use super::machine_address::main_ip;
 use crate::connection::Address;
+
+use klamm_base::system::system;
 
 /// What is known about this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,7 +47,7 @@ impl OwnAddress {
         if !own.adapts || !is_loopback(&address.host) {
             return Some(address);
         }
-        let host = main_ip().map(|ip| ip.to_string());
+        let host = system().main_ip().map(|ip| ip.to_string());
         Some(Address::new(host.unwrap_or(address.host), address.port))
     }
 

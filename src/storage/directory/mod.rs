@@ -32,6 +32,7 @@ use klamm_base::disk::{Disk, OpenMode};
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::metrics::log::FlushMetrics;
 pub(super) use klamm_base::remedy::{is_out_of_descriptors, is_refusal};
+use klamm_base::system::system;
 
 /// An empty file in a log directory: a write has failed, so the page cache may show data that is not
 /// on the disk.
@@ -243,14 +244,14 @@ pub(super) fn is_disk_failure(error: &io::Error) -> bool {
     use rustix::io::Errno;
     let broken = [
         Errno::IO,
-        Errno::UCLEAN,
         Errno::BADMSG,
         Errno::ROFS,
         Errno::NODEV,
         Errno::NXIO,
     ];
     error.kind() == io::ErrorKind::ReadOnlyFilesystem
-        || Errno::from_io_error(error).is_some_and(|errno| broken.contains(&errno))
+        || Errno::from_io_error(error)
+            .is_some_and(|errno| broken.contains(&errno) || system().is_corruption(errno))
 }
 
 /// Whether the disk failed to read a file. The data on disk has not changed, and other files may be

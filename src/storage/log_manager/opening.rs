@@ -34,13 +34,9 @@ use klamm_base::config::topic::TopicConfig;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::disk::Disk;
 use klamm_base::ids::{TimestampMs, TopicPartition};
-use klamm_base::kernel;
 use klamm_base::remedy::{explained, is_refusal};
 use klamm_base::tasks::DiskMutex;
 use klamm_base::tasks::spawn_vital_thread;
-
-/// Earlier kernels report success of `syncfs` even if data could not be written.
-const SYNCFS_REPORTS_ERRORS: (u32, u32) = (5, 8);
 
 struct OpenedDir {
     dir: ManagedDir,
@@ -196,7 +192,7 @@ impl LogManager {
         self.check_page_cache(&directory, &partitions, &replay, &mut last_run);
         let witness = page_cache::open_witness(&directory)?;
         let flusher = Flusher::of(&directory);
-        if kernel::version() >= SYNCFS_REPORTS_ERRORS {
+        if disk.syncs_file_systems() {
             *flusher.witness.lock() = Some(page_cache::open_witness(&directory)?);
         }
         let loader = Loader {

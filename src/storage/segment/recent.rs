@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use klamm_base::coarse_clock;
+use klamm_base::system::coarse_now_ms;
 
 /// Even a small page cache keeps pages this long, because they must be written first.
 const CACHED_MS: u64 = 200;
@@ -44,5 +44,5 @@ impl RecentWrites {
 
 /// Begins so late that the time 0 is long ago. Every append asks, and the coarse clock is much cheaper.
 fn now_ms() -> u64 {
-    coarse_clock::now_ms() + BUSY_MS
+    coarse_now_ms() + BUSY_MS
 }

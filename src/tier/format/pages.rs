@@ -1,5 +1,5 @@
 //! The older entries of a manifest are in pages, which never change. So a read or an upload needs a few small
-//! objects, however many uploads a partition has (decision 0062). A page has the format of a manifest.
+//! objects, however many uploads a partition has (decision 54). A page has the format of a manifest.
 //!
 //! Invariant: the first entry of a written manifest is an upload, because retention is judged by it.
 

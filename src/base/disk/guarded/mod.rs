@@ -104,6 +104,10 @@ impl Disk for GuardedDisk {
         long_wait(|| self.inner.sync_dir(dir))
     }
 
+    fn syncs_file_systems(&self) -> bool {
+        self.inner.syncs_file_systems()
+    }
+
     fn sync_all(&self, path: &Path) -> io::Result<()> {
         long_wait(|| self.inner.sync_all(path))
     }

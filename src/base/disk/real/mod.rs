@@ -1,4 +1,4 @@
-//! The disk of the operating system (Linux).
+//! The disk of the operating system.
 
 #![allow(unsafe_code)]
 
@@ -8,21 +8,20 @@ mod residency;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice, Read as _, Write as _};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Weak};
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use rustix::fs::{AtFlags, StatxFlags};
 
 use self::read_ahead::ReadAhead;
+use self::residency::has_pages;
 pub use self::residency::reload_evicted;
-use self::residency::{has_cached, has_pages};
 use super::page_faults::Guarded;
-use super::{BLOCK, DirEntry, Disk, DiskFile, DiskMap, LockAttempt, OpenMode, Space, page_cache};
-use crate::kernel;
+use super::{BLOCK, DirEntry, Disk, DiskFile, DiskMap, LockAttempt, OpenMode, Space};
+use crate::system::{System, system, write_to_drive};
 
 fn may_write(path: &Path) -> bool {
     rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok()
@@ -34,15 +33,7 @@ pub struct RealDisk;
 
 impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let mut options = OpenOptions::new();
-        options.read(true).custom_flags(libc_o_cloexec());
-        if mode != OpenMode::Read {
-            options.write(true).create(true);
-        }
-        if mode == OpenMode::Durable {
-            return open_durable(&mut options, path);
-        }
-        Ok(Arc::new(RealFile(Arc::new(options.open(path)?))))
+        Ok(Arc::new(RealFile::open(system(), path, mode)?))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -80,8 +71,7 @@ impl Disk for RealDisk {
     }
 
     fn read_uncached(&self, path: &Path, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        let mut options = OpenOptions::new();
-        let direct = options.read(true).custom_flags(libc::O_DIRECT).open(path);
+        let direct = system().open_uncached(path);
         // Position, length and memory address must be multiples of the sector size.
         let unit = direct.as_ref().map_or(BLOCK, direct_unit);
         let skip = (offset % unit as u64) as usize;
@@ -129,23 +119,33 @@ impl Disk for RealDisk {
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
-        rustix::fs::syncfs(File::open(path)?)?;
-        if kernel::version() < SYNCFS_REPORTS_ERRORS {
-            sync_each_file(path)?;
+        let dir = File::open(path)?;
+        system().sync_file_system(&dir)?;
+        if !self.syncs_file_systems() {
+            write_each_file(path)?;
+            dir.sync_all()?;
         }
         Ok(())
     }
 
+    fn syncs_file_systems(&self) -> bool {
+        system().syncs_file_systems()
+    }
+
     fn cache_identity(&self, file: &Path) -> Option<String> {
-        page_cache::identity(file)
+        system().cache_identity(file)
     }
 
     fn check_writes(&self, dir: &Path) -> io::Result<()> {
-        page_cache::check_writes(dir)
+        let mut first = Ok(());
+        for file in files(dir) {
+            first = first.and(system().check_writes(&file));
+        }
+        first
     }
 
     fn forget_cache(&self, dir: &Path) {
-        page_cache::forget(dir);
+        files(dir).for_each(|file| system().forget_cache(&file));
     }
 
     fn lock(&self, path: &Path, note: &str) -> io::Result<LockAttempt> {
@@ -154,7 +154,6 @@ impl Disk for RealDisk {
             .write(true)
             .create(true)
             .truncate(false)
-            .custom_flags(libc_o_cloexec())
             .open(path)?;
         if !lock_whole_file(&file)? {
             let mut left = String::new();
@@ -177,57 +176,45 @@ impl Disk for RealDisk {
     }
 }
 
-/// Opens a file whose writes bypass the page cache: then they do not wait for the write-back of
-/// other files. Some file systems do not support this.
-fn open_durable(options: &mut OpenOptions, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-    let durable = libc_o_cloexec() | libc::O_DSYNC;
-    let direct = options.custom_flags(durable | libc::O_DIRECT).open(path);
-    let file = match direct {
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-            options.custom_flags(durable).open(path)
-        }
-        opened => opened,
-    };
-    Ok(Arc::new(RealFile(Arc::new(file?))))
+/// The files directly in a directory that this process can open.
+fn files(dir: &Path) -> impl Iterator<Item = File> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries
+        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()))
+        .filter_map(|entry| File::open(entry.path()).ok())
 }
 
 /// The unit of reads and writes that bypass the page cache.
 fn direct_unit(file: &File) -> usize {
-    // Kernels that do not report the alignment support no sectors above the page size.
-    let found = rustix::fs::statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
-    let align = found.map_or(0, |found| {
-        found.stx_dio_offset_align.max(found.stx_dio_mem_align)
-    });
-    (align as usize).max(1).next_multiple_of(BLOCK)
+    system()
+        .direct_alignment(file)
+        .map_or(BLOCK, |alignment| alignment.next_multiple_of(BLOCK))
 }
 
-/// Kernels before this version report success of `syncfs` even if data could not be written.
-const SYNCFS_REPORTS_ERRORS: (u32, u32) = (5, 8);
-
-/// Syncs all files below a directory one by one. This returns write errors that were not reported
-/// before.
-fn sync_each_file(dir: &Path) -> io::Result<()> {
+/// Hands all files below a directory to the drive, one by one. This returns write errors that were not
+/// reported before.
+fn write_each_file(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let kind = entry.file_type()?;
-        let synced = if kind.is_dir() {
-            sync_each_file(&entry.path())
+        let written = if kind.is_dir() {
+            write_each_file(&entry.path())
         } else if kind.is_file() {
-            File::open(entry.path()).and_then(|file| file.sync_all())
+            File::open(entry.path()).and_then(|file| write_to_drive(&file))
         } else {
             Ok(())
         };
-        match synced {
+        match written {
             // The file was deleted meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            synced => synced?,
+            // A volume has directories that belong to the system, such as `lost+found`.
+            Err(error)
+                if error.kind() == io::ErrorKind::PermissionDenied && !may_write(&entry.path()) => {
+            }
+            written => written?,
         }
     }
-    File::open(dir)?.sync_all()
-}
-
-fn libc_o_cloexec() -> i32 {
-    rustix::fs::OFlags::CLOEXEC.bits() as i32
+    write_to_drive(&File::open(dir)?)
 }
 
 /// Uses an open file description lock (`F_OFD_SETLK`). It excludes a second klamm, also in this
@@ -249,20 +236,34 @@ fn lock_whole_file(file: &File) -> io::Result<bool> {
     }
 }
 
-struct RealFile(Arc<File>);
+struct RealFile {
+    file: Arc<File>,
+    /// It was opened as [`OpenMode::Durable`], on a system that has no flag for that.
+    syncs_each_write: bool,
+}
 
-impl DiskFile for RealFile {
-    fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+impl RealFile {
+    fn open(system: &dyn System, path: &Path, mode: OpenMode) -> io::Result<Self> {
+        let mut options = OpenOptions::new();
+        options.read(true);
+        if mode != OpenMode::Read {
+            options.write(true).create(true);
+        }
+        let is_durable = mode == OpenMode::Durable;
+        let durable = if is_durable {
+            system.open_durable(&options, path)?
+        } else {
+            None
+        };
+        Ok(Self {
+            syncs_each_write: is_durable && durable.is_none(),
+            file: Arc::new(durable.map_or_else(|| options.open(path), Ok)?),
+        })
     }
 
-    fn write_unit(&self) -> usize {
-        direct_unit(&self.0)
-    }
-
-    fn write_all_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+    fn write_parts(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         let total: usize = parts.iter().map(|p| p.len()).sum();
-        let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(&self.0, parts, offset))?;
+        let written = rustix::io::retry_on_intr(|| rustix::io::pwritev(&self.file, parts, offset))?;
         if written == total {
             return Ok(());
         }
@@ -275,21 +276,39 @@ impl DiskFile for RealFile {
                 skip -= part.len();
                 continue;
             }
-            self.0.write_all_at(&part[skip..], at)?;
+            self.file.write_all_at(&part[skip..], at)?;
             at += (part.len() - skip) as u64;
             skip = 0;
         }
         Ok(())
     }
+}
+
+impl DiskFile for RealFile {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.len())
+    }
+
+    fn write_unit(&self) -> usize {
+        direct_unit(&self.file)
+    }
+
+    fn write_all_at(&self, parts: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        self.write_parts(parts, offset)?;
+        if self.syncs_each_write {
+            self.sync_data()?;
+        }
+        Ok(())
+    }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
-        self.0.read_exact_at(buf, offset)
+        self.file.read_exact_at(buf, offset)
     }
 
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut done = 0;
         while done < buf.len() {
-            match self.0.read_at(&mut buf[done..], offset + done as u64) {
+            match self.file.read_at(&mut buf[done..], offset + done as u64) {
                 Ok(0) => break,
                 Ok(n) => done += n,
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
@@ -300,37 +319,27 @@ impl DiskFile for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 
     fn check_file_system(&self) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(&*self.0)?)
+        system().sync_file_system(&self.file)
     }
 
     fn start_writeback(&self, offset: u64, len: u64) -> io::Result<()> {
-        sync_file_range(&self.0, offset, len, libc::SYNC_FILE_RANGE_WRITE)
+        system().start_writeback(&self.file, offset, len)
     }
 
     fn finish_writeback(&self, offset: u64, len: u64) -> io::Result<()> {
-        match sync_file_range(&self.0, offset, len, libc::SYNC_FILE_RANGE_WAIT_BEFORE) {
-            // A sandbox may lack this system call.
-            Err(error) if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)) => {
-                Ok(())
-            }
-            waited => waited,
-        }
+        system().finish_writeback(&self.file, offset, len)
     }
 
     fn reserve(&self, offset: u64, len: u64) -> io::Result<()> {
-        match rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::KEEP_SIZE, offset, len) {
-            // Some file systems do not support this. Writes allocate the space there.
-            Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => Ok(()),
-            other => Ok(other?),
-        }
+        system().reserve(&self.file, offset, len)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)
     }
 
     fn map(&self, len: u64) -> io::Result<Arc<dyn DiskMap>> {
@@ -341,7 +350,7 @@ impl DiskFile for RealFile {
         let map = unsafe {
             memmap2::MmapOptions::new()
                 .len(len as usize)
-                .map(&*self.0)?
+                .map(&*self.file)?
         };
         // The first access must not read ahead in large folios, which takes 6 to 24 ms per file on
         // recent kernels.
@@ -353,7 +362,7 @@ impl DiskFile for RealFile {
             alive: Arc::new(()),
         });
         Ok(Arc::new(RealMap {
-            file: self.0.clone(),
+            file: self.file.clone(),
             whole: Bytes::from_owner(Holder(mapped.clone())),
             mapped,
             read_ahead: ReadAhead::default(),
@@ -386,9 +395,7 @@ static MAPPED: AtomicU64 = AtomicU64::new(0);
 impl AddressSpace {
     fn take(len: u64) -> io::Result<Self> {
         static MAX: LazyLock<u64> = LazyLock::new(|| {
-            let on_stack = 0u8;
-            // Stacks are at the upper end of the address space.
-            let addresses = (&raw const on_stack as u64).next_power_of_two();
+            let addresses = system().address_space();
             let limit = rustix::process::getrlimit(rustix::process::Resource::As).current;
             limit.map_or(addresses, |limit| limit.min(addresses)) / 2
         });
@@ -435,10 +442,8 @@ impl DiskMap for RealMap {
     }
 
     fn is_resident(&self, start: u64, end: u64) -> bool {
-        // `mincore` is slower. `cachestat` is missing before Linux 6.5 and with some system call
-        // filters, and wrong on overlayfs, whose files have no pages of their own. It also counts pages
-        // that are still being read.
-        (!self.read_ahead.has_begun() && has_cached(&self.file, start, end - start))
+        // The second way is slower, but the first also counts pages that are still being read.
+        (!self.read_ahead.has_begun() && system().has_cached(&self.file, start..end))
             || has_pages(&self.whole[start as usize..end as usize])
     }
 
@@ -447,18 +452,10 @@ impl DiskMap for RealMap {
             self.read_ahead
                 .request(&self.file, start..end, self.is_sequential(start));
         }
-        // A plain read would keep appends to this file waiting on XFS. It is needed before Linux 5.14, and
+        // A plain read would keep appends to this file waiting on XFS. It is needed on some systems, and
         // to learn the cause of an error. That of the last byte finds a file that is too short.
         let is_loaded = start < end
-            && self
-                .mapped
-                .map
-                .advise_range(
-                    memmap2::Advice::PopulateRead,
-                    start as usize,
-                    (end - start) as usize,
-                )
-                .is_ok()
+            && system().populate(&self.mapped.map, start as usize..end as usize)
             && self.check().is_ok();
         let start = if is_loaded { end - 1 } else { start };
         let mut unused = [0; 64 << 10];
@@ -479,16 +476,6 @@ impl DiskMap for RealMap {
 
     fn watch(&self) -> Weak<()> {
         Arc::downgrade(&self.mapped.alive)
-    }
-}
-
-fn sync_file_range(file: &File, offset: u64, len: u64, flags: libc::c_uint) -> io::Result<()> {
-    // SAFETY: plain system call on an open descriptor, no memory is passed.
-    let rc = unsafe { libc::sync_file_range(file.as_raw_fd(), offset as i64, len as i64, flags) };
-    if rc == 0 {
-        Ok(())
-    } else {
-        Err(io::Error::last_os_error())
     }
 }
 

@@ -2,16 +2,15 @@
 //! read-ahead is not evicted before its use.
 
 use std::fs::File;
-use std::num::NonZeroU64;
 use std::ops::Range;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use rustix::fs::{Advice, fadvise};
 
 use crate::memory::Share;
+use crate::system::system;
 
 /// The kernel shortens a request to the limit of the device, which is rarely below this.
 pub(super) const SMALLEST_STEP: u64 = 128 << 10;
@@ -45,12 +44,7 @@ impl ReadAhead {
         let end = wanted.end + if is_sequential { ahead } else { 0 };
         for step in STEPS {
             for at in (wanted.start..end).step_by(step as usize) {
-                let _ = fadvise(
-                    file,
-                    at,
-                    NonZeroU64::new(step.min(end - at)),
-                    Advice::WillNeed,
-                );
+                system().read_ahead(file, at..end.min(at + step));
             }
         }
     }

@@ -1,8 +1,6 @@
 //! Finds out whether bytes are in the page cache.
 
-use std::fs::File;
 use std::io::IoSlice;
-use std::os::fd::AsRawFd;
 
 use super::read_ahead::SMALLEST_STEP;
 use crate::disk::page_faults::touch;
@@ -32,33 +30,6 @@ fn request(mapped: &[u8]) {
     let start = mapped.as_ptr().wrapping_sub(before);
     // SAFETY: this advice changes no memory.
     unsafe { libc::madvise(start as *mut _, before + mapped.len(), libc::MADV_WILLNEED) };
-}
-
-#[repr(C)]
-struct CachestatRange {
-    off: u64,
-    len: u64,
-}
-
-#[repr(C)]
-#[derive(Default)]
-struct Cachestat {
-    cache: u64,
-    dirty: u64,
-    writeback: u64,
-    evicted: u64,
-    recently_evicted: u64,
-}
-
-/// Whether a whole range is in the page cache, by `cachestat(2)`: 1 µs per MiB, needs Linux 6.5.
-pub(super) fn has_cached(file: &File, offset: u64, len: u64) -> bool {
-    const SYS_CACHESTAT: i64 = 451;
-    let page = rustix::param::page_size() as u64;
-    let range = CachestatRange { off: offset, len };
-    let mut stat = Cachestat::default();
-    // SAFETY: both structures have the kernel's layout and outlive the call.
-    let rc = unsafe { libc::syscall(SYS_CACHESTAT, file.as_raw_fd(), &range, &mut stat, 0u32) };
-    rc == 0 && stat.cache >= (offset + len).div_ceil(page) - offset / page
 }
 
 /// Whether all pages of a mapped range are in the page cache, by `mincore(2)`: up to 20 µs per MiB.

@@ -110,7 +110,7 @@ fn written_or_loaded_bytes_are_resident() {
     assert!(map.is_resident(0, 3 * page) && has_pages(&map.slice(10, 3 * page)));
     let file = File::open(path).unwrap();
     file.sync_all().unwrap();
-    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+    system().forget_cache(&file);
     map.load(page, 2 * page).unwrap();
     assert!(map.is_resident(page, 2 * page) && has_pages(&map.slice(page, 2 * page)));
 }
@@ -155,8 +155,8 @@ fn files_of_all_depths_are_synced_one_by_one() {
     fs::create_dir_all(dir.path().join("a/b")).unwrap();
     fs::write(dir.path().join("a/b/file"), "x").unwrap();
     std::os::unix::fs::symlink("nowhere", dir.path().join("a/link")).unwrap();
-    sync_each_file(dir.path()).unwrap();
-    assert!(sync_each_file(&dir.path().join("none")).is_err());
+    write_each_file(dir.path()).unwrap();
+    assert!(write_each_file(&dir.path().join("none")).is_err());
 }
 
 #[test]
@@ -182,6 +182,17 @@ fn whole_blocks_can_be_written_durably() {
     let written = fs::read(&path).unwrap();
     assert_eq!((written.len(), written[0]), (3 * BLOCK, 0));
     assert!(written[BLOCK..].iter().all(|byte| *byte == 7));
+}
+
+#[test]
+fn durable_write_of_the_portable_path_fails_unless_a_sync_succeeds() {
+    // This file takes every write, also with `O_DSYNC`, but cannot be synced.
+    let write = |mode| {
+        let file = RealFile::open(&crate::system::Portable, Path::new("/dev/null"), mode).unwrap();
+        file.write_all_at(&[IoSlice::new(&[7; BLOCK])], 0)
+    };
+    write(OpenMode::ReadWrite).unwrap();
+    write(OpenMode::Durable).unwrap_err();
 }
 
 #[test]

@@ -138,6 +138,10 @@ impl Disk for SimulatedDisk {
         Ok(())
     }
 
+    fn syncs_file_systems(&self) -> bool {
+        true
+    }
+
     fn sync_all(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state_for(Operation::Sync, path);
         state.change(Operation::Sync, path)?;

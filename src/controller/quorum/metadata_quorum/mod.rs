@@ -451,5 +451,5 @@ fn format(
     VoterFiles::create(disk, &options.dir, key, Vote::new_committed(1, key))
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests;

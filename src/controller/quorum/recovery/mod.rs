@@ -15,7 +15,7 @@ mod node;
 mod plan;
 mod replicas;
 mod report;
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests;
 
 use std::collections::BTreeSet;

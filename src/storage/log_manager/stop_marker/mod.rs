@@ -21,6 +21,7 @@ use crate::file_error::FileError;
 use crate::loader::LastStop;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::disk::Disk;
+use klamm_base::system::system;
 
 pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 pub const RUNNING: &str = ".klamm-running";
@@ -100,9 +101,7 @@ pub(super) struct Epochs {
 
 /// The ID of this boot of the machine. Empty if there is none; an empty ID never matches.
 pub fn boot_id_of_machine() -> String {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id")
-        .map(|id| id.trim().to_owned())
-        .unwrap_or_default()
+    system().boot_id().unwrap_or_default()
 }
 
 /// Reads the files of the previous process and removes the clean shutdown marker. After an unclean

@@ -1,17 +1,12 @@
-//! What Linux reveals about the page cache: whether it is the one that an earlier process wrote to,
-//! and whether the kernel has failed to write pages of it.
-
-#![allow(unsafe_code)]
+//! Finds out whether the page cache of a file system is the one that an earlier process wrote to.
 
 use std::fs::{self, File};
-use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use rustix::fs::{Advice, AtFlags, CWD, StatxFlags};
+use rustix::fs::{AtFlags, CWD, StatxFlags};
 
-use crate::kernel;
+use super::kernel;
 
 // File system types, as `statfs` reports them.
 const EXT4: u32 = 0xef53;
@@ -30,7 +25,7 @@ fn file_system(path: &Path) -> Option<u32> {
     Some(rustix::fs::statfs(path).ok()?.f_type as u32)
 }
 
-/// See [`super::Disk::cache_identity`]. A program that copies a file cannot set its change time.
+/// See [`crate::disk::Disk::cache_identity`]. A program that copies a file cannot set its change time.
 pub(super) fn identity(path: &Path) -> Option<String> {
     let file = fs::metadata(path).ok()?;
     let mount = match file_system(path)? {
@@ -67,57 +62,14 @@ fn mount_id(path: &Path) -> Option<String> {
     (found.stx_mask & UNIQUE_MOUNT_ID.bits() != 0).then(|| format!("mount {}", found.stx_mnt_id))
 }
 
-/// The files directly in a directory that this process can open.
-fn files(dir: &Path) -> impl Iterator<Item = File> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries
-        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()))
-        .filter_map(|entry| File::open(entry.path()).ok())
-}
-
-/// See [`super::Disk::check_writes`].
-pub(super) fn check_writes(dir: &Path) -> io::Result<()> {
-    // The files of an overlay have no pages of their own; only a sync reaches the real ones.
-    let needs_sync = file_system(dir) == Some(OVERLAY);
-    let mut first = Ok(());
-    for file in files(dir) {
-        let checked = if needs_sync {
-            file.sync_data()
-        } else {
-            wait_for_writes(&file)
-        };
-        first = first.and(checked);
-    }
-    first
-}
-
-/// Reports the same errors as a sync, but does not flush the cache of the device for each file.
-fn wait_for_writes(file: &File) -> io::Result<()> {
-    // SAFETY: plain system call on an open descriptor, no memory is passed.
-    match unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WAIT_AFTER) }
-    {
-        0 => Ok(()),
-        _ => match io::Error::last_os_error() {
-            // A sandbox may lack this system call.
-            error if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)) => {
-                file.sync_data()
-            }
-            error => Err(error),
-        },
-    }
-}
-
-/// See [`super::Disk::forget_cache`]. After a failed write the pages count as clean, so the kernel
-/// drops them too.
-pub(super) fn forget(dir: &Path) {
-    for file in files(dir) {
-        let _ = rustix::fs::fadvise(&file, 0, None, Advice::DontNeed);
-    }
+pub(super) fn is_overlay(file: &File) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type as u32 == OVERLAY)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::{Disk, RealDisk};
 
     #[test]
     fn copy_of_a_file_has_another_identity() {
@@ -131,8 +83,8 @@ mod tests {
             return crate::skip::skip("the mount of temporary files has no identity");
         };
         fs::copy(&original, &copy).unwrap();
-        check_writes(dir.path()).unwrap();
-        forget(dir.path());
+        RealDisk.check_writes(dir.path()).unwrap();
+        RealDisk.forget_cache(dir.path());
         assert_eq!(identity(&original).as_ref(), Some(&before));
         fs::rename(&copy, &original).unwrap();
         assert_ne!(identity(&original), Some(before));

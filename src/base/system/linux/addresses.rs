@@ -1,13 +1,41 @@
-//! The address of this machine on its main network, from the routes of the kernel.
+//! The addresses of this machine, from `/proc`. `getifaddrs` needs a netlink socket, which the systemd unit forbids.
 
 use std::fs;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+fn read(name: &str) -> String {
+    fs::read_to_string(format!("/proc/net/{name}")).unwrap_or_default()
+}
+
+pub(super) fn all() -> Vec<IpAddr> {
+    let ipv4 = ipv4(&read("fib_trie")).into_iter().map(IpAddr::V4);
+    ipv4.chain(ipv6(&read("if_inet6"))).collect()
+}
+
+/// The own addresses in the kernel's table of routes: each is followed by a line with its kind.
+fn ipv4(tries: &str) -> Vec<Ipv4Addr> {
+    let lines: Vec<&str> = tries.lines().map(str::trim).collect();
+    let own = lines.windows(2).filter(|pair| pair[1] == "/32 host LOCAL");
+    own.filter_map(|pair| pair[0].strip_prefix("|-- ")?.parse().ok())
+        .collect()
+}
+
+/// The own addresses, without those that are valid on one link only.
+fn ipv6(interfaces: &str) -> Vec<IpAddr> {
+    const LINK: &str = "20";
+    let own = interfaces.lines().filter_map(|line| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let bits = u128::from_str_radix(fields.first()?, 16).ok()?;
+        let is_usable = *fields.get(3)? != LINK;
+        is_usable.then_some(IpAddr::V6(Ipv6Addr::from_bits(bits)))
+    });
+    own.collect()
+}
 
 /// The IPv4 address on the interface of the default route. Without such a route, the one on the
 /// network with the lowest metric.
-pub fn main_ip() -> Option<Ipv4Addr> {
-    let read = |name| fs::read_to_string(format!("/proc/net/{name}")).ok();
-    main_ip_in(&read("route")?, &read("fib_trie")?)
+pub(super) fn main_ip() -> Option<Ipv4Addr> {
+    main_ip_in(&read("route"), &read("fib_trie"))
 }
 
 /// A line of `/proc/net/route`.
@@ -58,11 +86,7 @@ fn main_ip_in(routes: &str, tries: &str) -> Option<Ipv4Addr> {
             .iter()
             .any(|route| ip & route.mask == route.destination)
     };
-    // An own address is followed by a line with its kind.
-    let lines: Vec<&str> = tries.lines().map(str::trim).collect();
-    let own = lines.windows(2).filter(|pair| pair[1] == "/32 host LOCAL");
-    own.filter_map(|pair| pair[0].strip_prefix("|-- ")?.parse().ok())
-        .find(is_on_main)
+    ipv4(tries).into_iter().find(is_on_main)
 }
 
 #[cfg(test)]
@@ -72,6 +96,16 @@ mod tests {
 
     const TRIES: &str = "Main:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 127.0.0.1\n        /32 host LOCAL\n     |-- 172.17.0.1\n        /32 host LOCAL\n     \
                          |-- 10.1.2.0\n        /24 link UNICAST\n     |-- 10.1.2.3\n        /32 host LOCAL\n";
+
+    #[test]
+    fn addresses_of_all_interfaces_are_found() {
+        let tries = "Main:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 10.1.2.0\n        /24 link UNICAST\n     |-- 10.1.2.3\n        /32 host LOCAL\n";
+        let found: Vec<String> = ipv4(tries).iter().map(|ip| ip.to_string()).collect();
+        assert_eq!(found, ["10.1.2.3"]);
+        let interfaces = "fe800000000000000000000000000001 02 40 20 80 eth0\n20010db8000000000000000000000007 02 40 00 80 eth0\n";
+        let found: Vec<String> = ipv6(interfaces).iter().map(|ip| ip.to_string()).collect();
+        assert_eq!(found, ["2001:db8::7"]);
+    }
 
     #[test]
     fn address_on_the_default_route_or_the_only_network_is_found() {

@@ -1,10 +1,10 @@
 //! The version of the Linux kernel, for features that older versions lack.
 
 /// The oldest supported kernel, major and minor version.
-pub const OLDEST: (u32, u32) = (4, 18);
+pub(super) const OLDEST: (u32, u32) = (4, 18);
 
 /// The running kernel's major and minor version.
-pub fn version() -> (u32, u32) {
+pub(super) fn version() -> (u32, u32) {
     parse(&rustix::system::uname().release().to_string_lossy())
 }
 
