@@ -15,7 +15,7 @@ fn committed(cluster: &Cluster, topic: &str) -> String {
 }
 
 /// Waits until the last expected record is readable, and asserts that the topic has no others.
-fn assert_committed(cluster: &Cluster, topic: &str, expected: &str) {
+pub(super) fn assert_committed(cluster: &Cluster, topic: &str, expected: &str) {
     let read = cluster.wait_for(&format!("the last record of {topic}"), || {
         let read = committed(cluster, topic);
         (read.lines().last() == expected.lines().last()).then_some(read)
@@ -51,18 +51,18 @@ fn cluster_commits_its_decided_transaction_and_aborts_its_open_one() {
     cluster.assert_replicas_are_equal("payments");
 }
 
-fn bucket_url(dir: &TempDir) -> String {
+pub(super) fn bucket_url(dir: &TempDir) -> String {
     format!("file://{}", dir.path().join("bucket").display())
 }
 
-fn start_with_bucket(dir: &TempDir, name: &str) -> Cluster {
+pub(super) fn start_with_bucket(dir: &TempDir, name: &str) -> Cluster {
     let url = format!("remote.log.storage.url={}", bucket_url(dir));
     start(dir, &[(name, &[&url, "remote.copy.interval.ms=200"])])
 }
 
-fn restore(dir: &TempDir) -> Cluster {
+pub(super) fn restore(dir: &TempDir, options: &str) -> Cluster {
     Terminal::without_broker().ok(&format!(
-        "cluster recover --from-bucket {} --data {}",
+        "cluster recover --from-bucket {} --data {} {options}",
         bucket_url(dir),
         dir.path().join("restored").display()
     ));
@@ -82,7 +82,7 @@ fn assert_has_the_uploads(cluster: &Cluster) {
 #[test]
 fn cluster_is_restored_from_the_bucket() {
     let dir = unpack("953aa2c/bucket.tar.gz");
-    assert_has_the_uploads(&restore(&dir));
+    assert_has_the_uploads(&restore(&dir, ""));
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn node_reads_its_bucket_and_continues_the_uploads() {
     });
     cluster.nodes[0].stop();
     let expected = lines(5..20, 0) + "committed\nnew\n";
-    assert_committed(&restore(&dir), "tiered", &expected);
+    assert_committed(&restore(&dir, ""), "tiered", &expected);
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! Compatibility with the released commits. Their data directories open without loss: this file
-//! covers 09f4566, whose binary wrote the fixtures through `make`, and [`format_2`] to [`format_4`]
+//! covers 09f4566, whose binary wrote the fixtures through `make`, and [`format_2`] to [`format_5`]
 //! cover the later ones. [`interface`] covers what programs rely on.
 
 mod format_2;
 mod format_3;
 mod format_4;
+mod format_5;
 mod interface;
 
 use crate::support;
