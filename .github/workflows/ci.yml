@@ -35,6 +35,14 @@ jobs:
       - run: rustup component add clippy rustfmt
       - run: .ci/run
 
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: tests/portable
+
   release:
     if: github.ref_type == 'tag'
     needs: check
