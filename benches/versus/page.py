@@ -42,34 +42,21 @@ README = (
     ("far-connections", "p50_round_trips", "**Three nodes 20 ms apart**: 1,000 requests/s"),
     ("far-transaction", "p50_round_trips", "a transaction of one record"),
 )
-# The list in the README: a row, its figure, and the sentence.
+# The list in the README. A field names a figure of `REASON_FIGURES`, and a server.
 REASONS = (
-    (
-        "start",
-        "rss_mib",
-        "**Little memory.** An idle node needs {klamm} MiB, with registry, proxy and console. Kafka alone needs {kafka} MiB.",
-    ),
-    (
-        "start",
-        "first_answer_ms",
-        "**Quick starts.** It answers {klamm} ms after its start. Kafka takes {kafka} ms.",
-    ),
-    (
-        "killed",
-        "java_median_ms",
-        "**Short failovers.** When a leader is killed, a producer pauses for {klamm} ms. With Kafka, for {kafka} ms.",
-    ),
-    (
-        "durable-small",
-        "requests_per_second",
-        "**Safe by default.** One node acknowledges {klamm} small requests per second from disk. Kafka, {kafka} from memory.",
-    ),
-    (
-        "queue",
-        "records_per_second",
-        "**Fast work queues.** A share group completes {klamm} records per second. With Kafka, {kafka}.",
-    ),
+    "**Small.** An idle node needs {memory[klamm]} MiB, and answers {start[klamm]} ms after its start. Kafka needs {memory[kafka]} MiB and {start[kafka]} ms.",
+    "**Short failovers.** When a leader is killed, a producer pauses for {pause[klamm]} ms. With Kafka, for {pause[kafka]} ms.",
+    "**Safe by default.** One node acknowledges {acks[klamm]} small requests per second from disk. Kafka, {acks[kafka]} from memory.",
+    "**[Restore points](docs/backup.md)** bring back a deleted topic or a whole cluster, with transactions and group offsets.",
+    "**[`klamm doctor`](docs/doctor.md)** says why a client fails or a group is stuck, and what helps.",
+    "**[Order by key](docs/work-queues.md#order-by-key)** in share groups: many workers share a partition, and each key stays in order.",
 )
+REASON_FIGURES = {
+    "memory": ("start", "rss_mib"),
+    "start": ("start", "first_answer_ms"),
+    "pause": ("killed", "java_median_ms"),
+    "acks": ("durable-small", "requests_per_second"),
+}
 
 
 def trouble(row: Row, results: Results) -> str | None:
@@ -133,11 +120,11 @@ def medians(rounds: Rounds, key: str) -> tuple[str, str]:
 
 
 def readme_reasons(results: Results) -> str:
-    lines = []
-    for place, (id, key, sentence) in enumerate(REASONS, 1):
-        kafka, klamm = medians(results[id], key)
-        lines.append(f"{place}. {sentence.format(kafka=kafka, klamm=klamm)}")
-    return "\n".join(lines)
+    figures = {
+        name: dict(zip(("kafka", "klamm"), medians(results[id], key), strict=True))
+        for name, (id, key) in REASON_FIGURES.items()
+    }
+    return "\n".join(f"{place}. {it.format_map(figures)}" for place, it in enumerate(REASONS, 1))
 
 
 def readme_table(results: Results) -> str:

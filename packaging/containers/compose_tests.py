@@ -1,4 +1,4 @@
-"""What docs/running.md and docs/applications.md promise about the image and the Compose files."""
+"""What docs/running.md and docs/testcontainers.md promise about the image and the Compose files."""
 
 import json
 import os

@@ -63,11 +63,11 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "DescribeConfigs",
-        "If a broker key in another unit sets a topic key, it is named as the source; Kafka says DEFAULT_CONFIG. A resource that is requested twice is returned once. Loggers (BROKER_LOGGER) have the names of klamm's modules.",
+        "If a broker config in another unit sets a topic config, it is named as the source; Kafka says DEFAULT_CONFIG. A resource that is requested twice is returned once. Loggers (BROKER_LOGGER) have the names of klamm's modules.",
     ),
     (
         "AlterConfigs",
-        "klamm rejects unknown broker keys; Kafka stores them. A cluster has no dynamic default of `min.insync.replicas` until one is set, and it can be deleted; Kafka always keeps one.",
+        "klamm rejects unknown broker configs; Kafka stores them. A cluster has no dynamic default of `min.insync.replicas` until one is set, and it can be deleted; Kafka always keeps one.",
     ),
     (
         "IncrementalAlterConfigs",

@@ -24,10 +24,10 @@ resources:
     cpu: 500m
     memory: 1Gi
 
-# Keys of klamm for all nodes, such as `num.partitions: 6`.
+# Broker configs for all nodes, such as `num.partitions: 6`.
 config: {}
 
-# Further variables of the container, such as keys whose values are in secrets.
+# Further variables of the container, such as configs whose values are in secrets.
 env: []
 
 # Further volumes of the pods, and where they are mounted: for a shared directory as the bucket, a key file,
