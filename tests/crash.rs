@@ -241,10 +241,10 @@ fn lose_power(broker: &BrokerProcess, topic: &str) -> usize {
             .unwrap();
     }
     let running = broker.data().join(".klamm-running");
-    let boot = klamm_storage::boot_id_of_machine();
-    let marker = fs::read_to_string(&running).unwrap();
-    assert!(marker.contains(&boot), "{marker}");
-    fs::write(&running, marker.replace(&boot, "an earlier boot")).unwrap();
+    let mut marker: serde_json::Value =
+        serde_json::from_slice(&fs::read(&running).unwrap()).unwrap();
+    marker["bootId"] = "an earlier boot".into();
+    fs::write(&running, marker.to_string()).unwrap();
     unsynced.len()
 }
 
@@ -278,6 +278,9 @@ fn records_return_from_the_journal_after_a_power_failure() {
         count += 200;
         broker.kill();
         of_all_partitions += usize::from(lose_power(&broker, "t") == PARTITIONS as usize);
+        if of_all_partitions == 2 {
+            fs::write(broker.data().join(".klamm-running"), "damaged").unwrap();
+        }
         broker.start_again();
         client = Client::connect(broker.address());
         for partition in 0..PARTITIONS {

@@ -242,6 +242,8 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Marker>, FileError> {
     match disk.read(path) {
         Ok(contents) => Ok(Some(serde_json::from_slice(&contents).unwrap_or(Marker {
             broker_epoch: no_epoch(),
+            // As without a marker: the journal may have the only copy of acknowledged records.
+            journal: true,
             ..Marker::default()
         }))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
