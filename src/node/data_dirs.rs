@@ -74,7 +74,8 @@ pub(super) fn check(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<bool, Directori
             return Err(DirectoriesError::Kafkas(path.clone()));
         }
         let metadata = match disk.list(&path.join(METADATA_DIR)) {
-            Ok(entries) => Some(!entries.is_empty()),
+            // Hidden files are those of other programs, such as the Finder.
+            Ok(entries) => Some(entries.iter().any(|entry| !entry.name.starts_with('.'))),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             Err(_) => Some(true),
         };
@@ -187,6 +188,13 @@ mod tests {
         let killed_at_its_first_start =
             ["/a/metadata/", "/a/meta.properties", "/b/meta.properties"];
         assert_eq!(checked(&killed_at_its_first_start, &["/a", "/b"]), Ok(true));
+    }
+
+    #[test]
+    fn hidden_file_is_no_metadata() {
+        let node = ["/a/meta.properties", "/a/metadata/.DS_Store", "/a/t-0/"];
+        let told = checked(&node, &["/a"]).unwrap_err();
+        assert!(told.contains("/a contains no metadata"), "{told}");
     }
 
     #[test]

@@ -121,6 +121,7 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>> {
     let entries = std::fs::read_dir(path).map_err(CliError::file("list", path))?;
     let files: std::io::Result<Vec<_>> = entries.map(|entry| Ok(entry?.path())).collect();
     let mut files = files.map_err(CliError::file("list", path))?;
+    files.retain(|file| !file.ends_with(".DS_Store"));
     files.sort();
     Ok(files)
 }

@@ -57,7 +57,8 @@ pub fn check_unused(disk: &dyn Disk, dir: &Path) -> Result<(), RecoveryError> {
         .iter()
         .all(|it| it.name.starts_with(RECOVERING));
     let is_unused = |name: &str| {
-        name == "lost+found" || (name == METADATA_DIR && is_before_marker && marker.is_none())
+        ["lost+found", ".DS_Store"].contains(&name)
+            || (name == METADATA_DIR && is_before_marker && marker.is_none())
     };
     // The last step replaces the marker with that of an ordinary recovery.
     let is_restore = marker.as_deref() == Some(MARKER)
