@@ -58,7 +58,7 @@ impl Idle {
 
     fn load(&self, broker: &Broker, common: &Common, topic: &BenchTopic) -> Result<Figure> {
         let process = broker.process.ok_or_else(|| {
-            BenchError::Usage("memory is measured through /proc: give --pid".to_owned())
+            BenchError::Usage("measuring memory needs Linux, and the broker's process on this machine: give --pid".to_owned())
         })?;
         let alone = self.probe(broker, common, topic)?;
         let before = process.usage()?;

@@ -582,7 +582,14 @@ fn manager_works_on_a_real_disk() {
     append(&mut log, &["more"]).unwrap();
     drop((log, manager)); // as if killed
     let Opened { manager, logs, .. } = open();
-    assert_eq!(manager.previous_run().stop, LastStop::Killed);
+    // On the portable path, a kill counts as a power failure.
+    let is_provable = klamm_base::system::system().boot_id().is_some();
+    let stop = if is_provable {
+        LastStop::Killed
+    } else {
+        LastStop::Lost
+    };
+    assert_eq!(manager.previous_run().stop, stop);
     assert!(logs[0].loss.is_none());
     assert_eq!(read_all(&logs[0].log, 0, 1001, 5000).len(), 1001);
 }
