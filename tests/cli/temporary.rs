@@ -28,6 +28,8 @@ impl Temporary {
             .env_clear()
             .envs([("HOME", home), ("TMPDIR", home)])
             .env("KLAMM_LOG", "error")
+            // Clients must not be sent to the broker of a developer's Compose file.
+            .env("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://127.0.0.1:1")
             .current_dir(home)
             .process_group(0)
             .stdout(Stdio::piped())
@@ -84,6 +86,41 @@ fn data_of_a_killed_broker_is_deleted_and_nothing_else() {
 }
 
 #[test]
+fn data_that_has_taken_the_place_of_the_directory_stays() {
+    for signal in [Signal::TERM, Signal::KILL] {
+        let at = Terminal::without_broker();
+        let broker = Temporary::start(at.dir(), "--data first,last");
+        Served::refused(
+            &at,
+            "--listen 127.0.0.1:0 --data first",
+            &["belongs to a temporary broker"],
+        );
+        fs::rename(at.dir().join("first"), at.dir().join("moved")).unwrap();
+        fs::create_dir(at.dir().join("first")).unwrap();
+        at.file("first/file", "precious");
+        broker.end(signal);
+        wait_until("the last directory is deleted", || {
+            !at.dir().join("last").exists()
+        });
+        assert!(at.dir().join("first/file").exists(), "{signal:?}");
+    }
+}
+
+#[test]
+fn address_and_bucket_of_a_real_cluster_are_not_inherited() {
+    let at = Terminal::without_broker();
+    for (key, value) in [
+        ("advertised.listeners", "PLAINTEXT://127.0.0.1:1"),
+        ("remote.log.storage.url", "file:///bucket"),
+    ] {
+        at.file("real.toml", format!("{key} = '{value}'"));
+        let line = "serve --temporary --check --config real.toml";
+        at.fails(2, line, &[key, "may belong to a real cluster"]);
+        at.ok(&format!("{line} --set {key}={value}"));
+    }
+}
+
+#[test]
 fn secured_broker_leaves_no_profile() {
     let at = Terminal::without_broker();
     let broker = Temporary::start(at.dir(), "--secure --data data");
@@ -102,7 +139,7 @@ fn existing_directories_and_clusters_are_refused() {
     for (arguments, says) in [
         ("--data old", "old exists already"),
         ("--data new,old", "old exists already"),
-        ("--data new,new/../old", "exists already"),
+        ("--data new,new/../old", "cannot create"),
         ("--data link", "link exists already"),
         ("--config klamm.toml", "old exists already"),
         ("--data old --check", "old exists already"),

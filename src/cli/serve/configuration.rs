@@ -52,14 +52,12 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
             .set
             .push(format!("log.dirs={}", temporary::new_path()?));
     }
-    let variables = KafkaVariables::add_to(&mut inputs, args.kafka_variables)?;
+    // In the environment of a test, Kafka's variables are meant for another broker.
+    let applies_variables = args.kafka_variables.or(args.temporary.then_some(false));
+    let variables = KafkaVariables::add_to(&mut inputs, applies_variables)?;
     let given = Given::of(&inputs);
-    if args.temporary && given.joins() {
-        return Err(
-            "error: a temporary broker cannot join a cluster, which would lose its replicas\n \
-             = help: remove --join and `controller.quorum.bootstrap.servers`, or --temporary"
-                .into(),
-        );
+    if args.temporary {
+        temporary::check_isolation(&given)?;
     }
     // If this fails, loading all of it reports the reason.
     let data = given.data_dir();
@@ -105,9 +103,7 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
     };
     variables.check(&settings)?;
     let config = BrokerConfig::of(&settings);
-    if args.temporary {
-        temporary::check(&config)?;
-    }
+    temporary::check_data(&config, args.temporary)?;
     if args.secure
         && let Some(open) = open_listener(&config)
     {

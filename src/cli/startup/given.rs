@@ -37,8 +37,12 @@ impl<'a> Given<'a> {
                 .environment
                 .iter()
                 .any(|(name, _)| *name == variable)
-            || self.set(key).next().is_some()
+            || self.is_on_command_line(key)
             || self.inputs.translated.iter().any(|it| it.key == key)
+    }
+
+    pub fn is_on_command_line(&self, key: &str) -> bool {
+        self.set(key).next().is_some()
     }
 
     fn set(&self, key: &str) -> impl Iterator<Item = &'a String> {
