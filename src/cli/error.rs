@@ -192,7 +192,7 @@ fn client_tip(error: &ClientError) -> Option<String> {
         | ClientError::NoBroker(_) => OTHER_BROKER,
         ClientError::Lost(error) => return client_tip(error),
         ClientError::Advertised { .. } => {
-            "set advertised.listeners of that broker to an address that reaches it from here"
+            "if that broker is running, set its advertised.listeners to an address that reaches it from here"
         }
         ClientError::NotKafka { .. } => "check the port: brokers usually listen on 9092",
         ClientError::Timeout { .. } => "try again, or allow more time with --timeout",

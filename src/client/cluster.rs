@@ -210,19 +210,31 @@ impl Client {
             Some(address) => address,
             None => Box::pin(self.address_of_unlisted(id)).await?,
         };
-        let advertised = |source: ClientError| ClientError::Advertised {
-            id,
-            address: address.clone(),
-            source: Box::new(source),
-        };
         self.open(&address).await.map_err(|error| match error {
-            ClientError::Connect { .. } | ClientError::ConnectTimeout { .. }
-                if !self.bootstrap.contains(&address) =>
-            {
-                advertised(error)
+            ClientError::Connect { .. } | ClientError::ConnectTimeout { .. } => {
+                self.never_reached(id, address.clone(), error)
             }
             other => other,
         })
+    }
+
+    /// A broker stays in the metadata for a while after its death, so the error is retriable. But a
+    /// single broker has just sent that metadata itself, so its address is wrong.
+    fn never_reached(&self, id: BrokerId, address: Address, cause: ClientError) -> ClientError {
+        let error = if self.bootstrap.contains(&address) {
+            cause
+        } else {
+            ClientError::Advertised {
+                id,
+                address,
+                source: Box::new(cause),
+            }
+        };
+        if self.state.lock().brokers.len() > 1 {
+            ClientError::Lost(Box::new(error))
+        } else {
+            error
+        }
     }
 
     /// Returns a connection to the controller, or to a broker that forwards administrative requests

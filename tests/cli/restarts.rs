@@ -8,6 +8,8 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use crate::cli::terminal::Terminal;
+use crate::support::cluster::Cluster;
 use crate::support::process::BrokerProcess;
 
 /// Longest time to wait for a line.
@@ -222,4 +224,30 @@ fn consumers_read_partitions_and_topics_that_are_added() {
         reader.kill().expect("it runs");
         reader.wait().expect("it ends");
     }
+}
+
+#[test]
+fn commands_wait_for_the_successor_of_a_leader_that_they_have_never_reached() {
+    let mut cluster = Cluster::start(3, &[]);
+    let (leader, survivor) = (cluster.nodes[0].bootstrap(), cluster.nodes[1].bootstrap());
+    let at = Terminal::of(survivor.clone());
+    at.ok("topic create orders --replica-assignment 1:2:3");
+    cluster.wait_until_in_sync("orders", 3);
+    at.ok_with("first\n", "produce orders");
+
+    // Without a majority, the dead leader stays in the metadata.
+    cluster.nodes[2].pause();
+    cluster.nodes[0].kill();
+    let read = |servers: String| {
+        Terminal::of(servers).ok("consume orders --from-beginning --max-messages 1 --timeout 60")
+    };
+    std::thread::scope(|scope| {
+        let readers = [survivor.clone(), format!("{survivor},{leader}")]
+            .map(|servers| scope.spawn(move || read(servers)));
+        at.fails(1, "topic offsets orders --timeout 2", &[]);
+        cluster.nodes[2].resume();
+        for reader in readers {
+            assert_eq!(reader.join().unwrap(), "first\n");
+        }
+    });
 }

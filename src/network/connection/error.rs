@@ -25,7 +25,7 @@ pub enum ClientError {
     /// The TLS handshake failed.
     #[error("cannot connect to {address} with TLS: {reason}")]
     Tls { address: Address, reason: String },
-    /// A broker that was reachable before is unreachable now. It may be restarting.
+    /// A broker that was reachable before, or that other brokers list, is unreachable. It may be restarting.
     #[error("{0}")]
     Lost(Box<ClientError>),
     /// All bootstrap servers were tried.
