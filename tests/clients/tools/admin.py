@@ -6,6 +6,9 @@ import re
 from suite import NODES, equal, eventually, unique
 from tool import BOOTSTRAP, DATA, file, has, made, produce, run
 
+# In a cluster, each node has a rack with its id. The patterns capture that id first.
+RACK = r"rack-\1" if NODES > 1 else "null"
+
 
 def topics():
     topic = made("topics", 3, "retention.ms=3600000")
@@ -183,14 +186,15 @@ def features():
 def cluster():
     has(run("cluster", "cluster-id"), r"^Cluster ID: \S{22}$")
     host, port = BOOTSTRAP.split(":")
-    has(run("cluster", "list-endpoints"), rf"^\d+\s+{host}\s+{port}\s+null\s+unfenced\s+broker\s*$")
+    listed = run("cluster", "list-endpoints")
+    has(listed, rf"^(\d+)\s+{host}\s+{port}\s+{RACK}\s+unfenced\s+broker\s*$")
 
 
 def api_versions():
     printed = run("broker-api-versions")
     has(
         printed,
-        rf"^{BOOTSTRAP} \(id: \d+ rack: null isFenced: false\) -> \($",
+        rf"^{BOOTSTRAP} \(id: (\d+) rack: {RACK} isFenced: false\) -> \($",
         r"^\tProduce\(0\): 0 to 1[23] \[usable: 1[23]\],$",
     )
     for api in (
