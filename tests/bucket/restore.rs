@@ -440,3 +440,16 @@ fn the_advised_reset_of_a_group_skips_no_record() {
     assert_eq!(reset(Clock::system().wall_ms()), json!([]));
     assert_eq!(reset(1_000_000_000_000)[0]["new_offset"], 0);
 }
+
+#[test]
+fn directory_with_only_files_of_the_system_counts_as_empty() {
+    let (mut site, directory) = Site::with_directory(&[]);
+    site.at.ok("topic create t");
+    write(&mut site.client, "t", 0..3);
+    site.at.ok("backup now");
+    site.node.kill();
+    fs::create_dir_all(site.at.dir().join("restored/lost+found")).unwrap();
+    site.at.file("restored/.DS_Store", "icons");
+    let (mut new, _) = restored(&site.at, &directory, "");
+    assert_reads(&mut new.client, "t", 0..3);
+}

@@ -281,3 +281,18 @@ fn a_schema_does_not_wait_behind_a_throttled_upload() {
     await_snapshot(&site.at, &directory, |it| has_topic(it, "_schemas"));
     site.node.kill();
 }
+
+#[test]
+fn verify_says_how_to_check_a_deleted_topic() {
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok("topic create t");
+    write(&mut site.client, "t", 0..3);
+    let point = backup_now(&site.at);
+    site.client.delete_topic("t");
+    backup_now(&site.at);
+    fs::remove_file(directory.objects(".log").remove(0)).unwrap();
+    let note = site.at.run("backup verify").stderr;
+    assert!(note.contains("Deleted topics were not read"), "{note}");
+    site.at
+        .fails(1, &format!("backup verify --at {point}"), &["t-0"]);
+}

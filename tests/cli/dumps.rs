@@ -208,3 +208,14 @@ fn dump_rejects_unknown_files() {
     );
     at.fails(2, "dump", &["<PATH>"]);
 }
+
+#[test]
+fn dump_of_set_aside_records_ignores_the_file_of_a_macs_finder() {
+    let (at, data) = data();
+    let aside = data.join("set-aside/orders-0/1");
+    std::fs::create_dir_all(&aside).unwrap();
+    std::fs::copy(data.join(LOG), aside.join("00000000000000000000.log")).unwrap();
+    std::fs::write(aside.join(".DS_Store"), "icons").unwrap();
+    let batches = objects(&at.ok("dump data/set-aside/orders-0/1 --output json"));
+    assert_eq!(batches.len(), 3);
+}
