@@ -1,6 +1,7 @@
 // @platformatic/kafka.
 
 import { Admin, Consumer, Producer as PlatformaticProducer } from '@platformatic/kafka'
+import { eventually, nodes } from '../suite.js'
 
 export class Platformatic {
   name = 'platformatic'
@@ -103,14 +104,16 @@ export class Platformatic {
   }
 
   async producer ({ acks = 'all', codec = 'none', idempotent = false, transactional } = {}) {
+    const resends = idempotent && !transactional && nodes > 1
     const producer = new PlatformaticProducer({
       ...this.options,
+      retries: resends ? 20 : this.options.retries,
       acks: acks === 'all' ? -1 : Number(acks),
       compression: codec,
       idempotent: idempotent || Boolean(transactional),
       transactionalId: transactional
     })
-    return new Producer(producer, acks === 'all' ? -1 : Number(acks))
+    return new (resends ? ResendingProducer : Producer)(producer, acks === 'all' ? -1 : Number(acks))
   }
 
   async reader (topic, from, { committed = false } = {}) {
@@ -189,6 +192,25 @@ class Producer {
 
   close () {
     return this.producer.close(true)
+  }
+}
+
+// The client looks for a new leader only once per send. If it asks a node that has not applied the change yet, all its
+// retries go to the old leader. A repeated send has the same sequence number, so the broker must store it once.
+class ResendingProducer extends Producer {
+  async send (topic, partition, records) {
+    let offset
+    await eventually(`the leader of ${topic}-${partition} acknowledges`, async () => {
+      try {
+        offset = await super.send(topic, partition, records)
+        return true
+      } catch (error) {
+        if (!error.findBy?.('hasStaleMetadata', true) && !error.findBy?.('code', 'PLT_KFK_NETWORK')) throw error
+        this.producer.clearMetadata()
+        return false
+      }
+    })
+    return offset
   }
 }
 
