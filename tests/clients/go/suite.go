@@ -57,6 +57,10 @@ func (s *suite) run(promise Promise, client Client) {
 		s.say("skip", promise.name, "the broker lacks "+promise.needs)
 		return
 	}
+	if nodes > 1 {
+		// A node that was killed during the previous test may still be down.
+		must(control("start"), "start all nodes")
+	}
 	s.say("start", promise.name)
 	if err := attempt(promise, client); err != nil {
 		s.say("fail", promise.name, err.Error())

@@ -49,6 +49,7 @@ class Broker:
         self.log = home / "broker.log"
         self.process = None
         self.running = False
+        self.unreported_death = ""
         home.mkdir(parents=True, exist_ok=True)
         self.data.mkdir(exist_ok=True)
 
@@ -63,6 +64,8 @@ class Broker:
     def start(self) -> None:
         if self.alive:
             return
+        # A suite can ask for this start before the harness has judged the previous test.
+        self.unreported_death = self.died()
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 self.command(), stdout=log, stderr=log, stdin=subprocess.DEVNULL, cwd=self.home
@@ -94,10 +97,12 @@ class Broker:
             ) from None
 
     def died(self) -> str:
-        """Describes an unexpected exit of the broker. Empty if there was none."""
+        """Describes an unexpected exit of the broker, once. Empty if there was none."""
+        death, self.unreported_death = self.unreported_death, ""
         if self.running and not self.alive:
-            return f"the broker died with status {self.process.returncode}, see {self.log}; "
-        return ""
+            self.running = False
+            death += f"the broker died with status {self.process.returncode}, see {self.log}; "
+        return death
 
     def kill(self) -> None:
         """Kills the broker without a clean shutdown."""

@@ -20,6 +20,8 @@ export class Suite {
     if (this.client.lacks[name]) return this.skip(name, this.client.lacks[name])
     if (needs && !this.capabilities.includes(needs)) return this.skip(name, `the broker lacks ${needs}`)
     if (!this.#wanted(name)) return
+    // A node that was killed during the previous test may still be down.
+    if (nodes > 1) await control('start')
     this.#say('start', name)
     try {
       await check(this.client)

@@ -27,8 +27,9 @@ class Suite:
             return
         if not self._wanted(name):
             return
-        global lives
-        lives += NODES > 1  # a node may have been killed during the previous test
+        if NODES > 1:
+            # A node that was killed during the previous test may still be down.
+            control("start")
         self._say("start", name)
         try:
             check()
