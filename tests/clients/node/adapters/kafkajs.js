@@ -1,6 +1,7 @@
 // Adapter for kafkajs. It has no snappy, lz4 or zstd codec, so other packages supply them, as its docs describe.
 
 import { createRequire } from 'node:module'
+import { eventually, nodes } from '../suite.js'
 
 const require = createRequire(import.meta.url)
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require('kafkajs')
@@ -21,6 +22,8 @@ CompressionCodecs[CompressionTypes.ZSTD] = () => ({
 })
 
 const CODECS = { gzip: 'GZIP', snappy: 'Snappy', lz4: 'LZ4', zstd: 'ZSTD' }
+
+const isLostConnection = (error) => error.name.startsWith('KafkaJSConnection')
 
 export class Kafkajs {
   name = 'kafkajs'
@@ -65,7 +68,19 @@ export class Kafkajs {
   async createTopic (topic, partitions = 1, configs = {}, replicas = 1) {
     const configEntries = Object.entries(configs).map(([name, value]) => ({ name, value }))
     const topics = [{ topic, numPartitions: partitions, replicationFactor: replicas, configEntries }]
-    const made = await (await this.#admin()).createTopics({ topics, waitForLeaders: true })
+    let made
+    let interrupted = false
+    // kafkajs does not retry if a node dies meanwhile. The topic may then exist already.
+    await eventually('a node answers CreateTopics', async () => {
+      try {
+        made = await (await this.#admin()).createTopics({ topics, waitForLeaders: true }) || interrupted
+        return true
+      } catch (error) {
+        if (nodes === 1 || !isLostConnection(error)) throw error
+        interrupted = true
+        return false
+      }
+    })
     if (!made) throw Object.assign(new Error('the topic already exists'), { code: 36 }) // kafkajs returns false instead of throwing
   }
 
@@ -146,7 +161,12 @@ export class Kafkajs {
     return (await (await this.#admin()).listPartitionReassignments({})).topics
   }
 
-  async producer ({ acks = 'all', codec = 'none', idempotent = false, transactional } = {}) {
+  async producer (options = {}) {
+    if (options.transactional && nodes > 1) return new RecoveringProducer(this, options)
+    return await this.plainProducer(options)
+  }
+
+  async plainProducer ({ acks = 'all', codec = 'none', idempotent = false, transactional } = {}) {
     const producer = this.kafka.producer({
       idempotent: idempotent || Boolean(transactional),
       transactionalId: transactional,
@@ -245,6 +265,73 @@ class Producer {
 
   close () {
     return this.producer.disconnect()
+  }
+}
+
+// kafkajs does not retry the requests of a transaction after a lost connection. As an application must, this creates a new
+// producer with the same id, and repeats the transaction. A group offset in it shows whether its commit has taken effect.
+class RecoveringProducer {
+  number = 0
+
+  constructor (client, options) {
+    this.client = client
+    this.options = options
+  }
+
+  async begin () {
+    this.number++
+    this.sent = []
+    await this.#step(() => {})
+  }
+
+  async sendIn (...send) {
+    await this.#step(() => this.producer.sendIn(...send))
+    this.sent.push(send)
+  }
+
+  async commit () {
+    const [[topic, partition]] = this.sent
+    const group = this.options.transactional
+    const topics = [{ topic, partitions: [{ partition, offset: String(this.number) }] }]
+    let tried = false
+    await this.#step(async () => {
+      if (tried && (await this.client.groupOffsets(group, topic))[partition] === this.number) return this.producer.abort()
+      await this.producer.transaction.sendOffsets({ consumerGroupId: group, topics })
+      tried = true
+      await this.producer.commit()
+    })
+    this.open = false
+  }
+
+  async abort () {
+    await this.#step(() => this.producer.abort())
+    this.open = false
+  }
+
+  async close () {
+    await this.producer?.close()
+    this.producer = undefined
+    this.open = false
+  }
+
+  #step (action) {
+    return eventually('the transaction reaches its coordinator', async () => {
+      try {
+        this.producer ??= await this.client.plainProducer(this.options)
+        if (!this.open) {
+          await this.producer.begin()
+          for (const send of this.sent) await this.producer.sendIn(...send)
+          this.open = true
+        }
+        await action()
+        return true
+      } catch (error) {
+        if (!isLostConnection(error)) throw error
+        console.error(`repeating a transaction after: ${error.message}`)
+        await this.close()
+        return false
+      }
+    })
   }
 }
 
