@@ -1,8 +1,8 @@
-//! Data directories and the bucket of commit c2b8a38 open with everything in them. `c2b8a38/make`
+//! Data directories and the bucket of commit 90ec702 open with everything in them. `90ec702/make`
 //! wrote the fixtures with that commit's binary, and describes them.
 
 use super::format_4::{assert_committed, bucket_url, restore, start_with_bucket};
-use super::{json, lines, prints_the_same, start, unpack};
+use super::{json, lines, prints_the_same, start, unpack, wait_for_upgrade};
 use crate::cli::terminal::Terminal;
 use crate::support::cluster::Cluster;
 
@@ -17,7 +17,7 @@ fn assert_has_topic_and_group(cluster: &Cluster, topic: &str) {
 
 #[test]
 fn cluster_is_restored_with_pages_and_the_records_behind_an_open_transaction() {
-    let dir = unpack("c2b8a38/points.tar.gz");
+    let dir = unpack("90ec702/points.tar.gz");
     let cluster = restore(&dir, "");
     assert_committed(&cluster, "paged", &lines(0..140, 0));
     assert_committed(&cluster, "orders", "plain\n");
@@ -26,15 +26,15 @@ fn cluster_is_restored_with_pages_and_the_records_behind_an_open_transaction() {
 
 #[test]
 fn earlier_restore_point_has_the_deleted_topic() {
-    let dir = unpack("c2b8a38/points.tar.gz");
-    let time = &json("c2b8a38/contents.json")["points"]["before_deletion"];
+    let dir = unpack("90ec702/points.tar.gz");
+    let time = &json("90ec702/contents.json")["points"]["before_deletion"];
     let cluster = restore(&dir, &format!("--at {}", time.as_str().unwrap()));
     assert_has_topic_and_group(&cluster, "deleted");
 }
 
 #[test]
 fn node_with_a_restored_topic_continues_its_backup() {
-    let dir = unpack("c2b8a38/points.tar.gz");
+    let dir = unpack("90ec702/points.tar.gz");
     let mut cluster = start_with_bucket(&dir, "1");
     assert_has_topic_and_group(&cluster, "again");
     let at = Terminal::of(cluster.bootstrap());
@@ -47,9 +47,9 @@ fn node_with_a_restored_topic_continues_its_backup() {
 
 #[test]
 fn share_group_keeps_its_order_and_its_schedule() {
-    let dir = unpack("c2b8a38/queues.tar.gz");
+    let dir = unpack("90ec702/queues.tar.gz");
     let cluster = start(&dir, &[("1", &[])]);
-    prints_the_same(&cluster.nodes[0], "c2b8a38", "queues", "");
+    prints_the_same(&cluster.nodes[0], "90ec702", "queues", "");
     let at = Terminal::of(cluster.bootstrap());
     let work = |line: &str| at.ok(&format!("consume {line} --share-group workers"));
     assert_eq!(
@@ -58,4 +58,15 @@ fn share_group_keeps_its_order_and_its_schedule() {
     );
     assert_eq!(work("reminders -n 1"), "due\n");
     assert_eq!(work("invoices reminders --exit-at-end"), "");
+}
+
+#[test]
+fn cluster_upgrades_its_level_and_hands_a_lead_over() {
+    let dir = unpack("90ec702/cluster.tar.gz");
+    let mut cluster = start(&dir, &[("1", &[]), ("2", &[]), ("3", &[])]);
+    wait_for_upgrade(&cluster);
+    cluster.wait_until_in_sync("orders", 3);
+    prints_the_same(&cluster.nodes[0], "90ec702", "cluster", "");
+    cluster.nodes[1].stop();
+    assert_has_topic_and_group(&cluster, "orders");
 }
