@@ -1,18 +1,19 @@
 //! One round of the group commit: makes all logs durable whose producers wait.
 //!
 //! Logs with few new bytes share one write to the journal. A log is synced in its segments instead
-//! if it has many new bytes, or if the journal cannot have them: it is full or missing, or the log
+//! if that is cheaper ([`choice`](super::choice)), or if the journal cannot have them: it is full or missing, or the log
 //! has no durable directory yet, or some of its records were appended without a waiting request.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use super::choice::{Choice, Work};
 use super::gathering::Written;
 use super::segments::sync_each;
 use super::{tell, upkeep};
 use crate::file_error::FileError;
-use crate::journal::{LARGEST_PART, NotWritten, Round};
+use crate::journal::{NotWritten, Round};
 use crate::shared::{Appended, Flusher, LogShared};
 use klamm_base::ids::Offset;
 
@@ -32,7 +33,12 @@ enum Need {
 }
 
 /// Returns the last write to the journal, unless segments had to be synced.
-pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) -> Option<Written> {
+pub(super) fn run(
+    flusher: &Flusher,
+    waiting: Vec<Arc<LogShared>>,
+    choice: &mut Choice,
+) -> Option<Written> {
+    let (began, mut work) = (Instant::now(), Work::default());
     let mut last = None;
     let mut in_segments = Vec::new();
     let mut waiting = waiting.into_iter();
@@ -44,7 +50,7 @@ pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) -> Option<Wri
         let (mut added, mut durable) = (Vec::new(), Vec::new());
         for log in waiting.by_ref() {
             log.dequeue_urgent();
-            match add(&log, &mut round) {
+            match add(&log, &mut round, choice.largest_part(), &mut work) {
                 Need::Nothing => durable.push(log),
                 Need::Journal(log) => added.push(log),
                 Need::Segments => in_segments.push(log),
@@ -86,6 +92,9 @@ pub(super) fn run(flusher: &Flusher, waiting: Vec<Arc<LogShared>>) -> Option<Wri
         flusher.queue.push_upkeep();
     }
     sync_segments(flusher, &in_segments);
+    let now = Instant::now();
+    work.took = now - began;
+    choice.record(work, now);
     last.filter(|_| in_segments.is_empty())
 }
 
@@ -101,7 +110,12 @@ fn sync_segments(flusher: &Flusher, logs: &[Arc<LogShared>]) {
 }
 
 /// Adds the new records of a log to the round, if the journal can make them durable.
-fn add(log: &Arc<LogShared>, round: &mut Round<'_, LogShared>) -> Need {
+fn add(
+    log: &Arc<LogShared>,
+    round: &mut Round<'_, LogShared>,
+    largest_part: u64,
+    work: &mut Work,
+) -> Need {
     if log.check_online().is_err() || log.is_deleted() {
         // The sync reports the failure.
         return Need::Segments;
@@ -124,8 +138,10 @@ fn add(log: &Arc<LogShared>, round: &mut Round<'_, LogShared>) -> Need {
             };
         };
         let bytes: u64 = sync.appended.iter().map(Appended::len).sum();
+        work.bytes += bytes;
+        work.parts += 1;
         // The entries of a log must have no gap.
-        if first.offsets.start > durable_end || bytes > LARGEST_PART {
+        if first.offsets.start > durable_end || bytes > largest_part {
             return Need::Segments;
         }
         (std::mem::take(&mut sync.appended), sync.truncations)

@@ -2,7 +2,7 @@
 //!
 //! - **Group commit** (first thread): an append to a log with flush-on-acknowledgement queues the
 //!   log. All logs that were queued during the previous round are made durable together, with one
-//!   write to the [journal](super::journal) or by syncing their segments ([`group_commit`]). A round
+//!   write to the [journal](super::journal) or by syncing their segments ([`group_commit`], [`choice`]). A round
 //!   may first wait for the producers of the previous one ([`gathering`]).
 //! - **Background** (second thread): syncs the segments of logs that rolled a segment, whose
 //!   `flush.ms` has passed, or whose recovery point is to be checkpointed; keeps space free in the
@@ -14,12 +14,16 @@
 //! names of its file and directory are durable too. A failed sync takes the directory offline and
 //! is never reported as successful. A file that cannot be opened is synced later.
 
+mod choice;
 mod gathering;
 mod group_commit;
 mod marks;
 mod segments;
 mod upkeep;
 
+use std::time::Instant;
+
+use self::choice::Choice;
 use self::gathering::Gathering;
 use self::segments::sync_each;
 use super::directory::DirectoryOffline;
@@ -33,8 +37,9 @@ pub(super) use upkeep::forget;
 /// The main loop of the first thread. Returns when the queue is stopped.
 pub(super) fn run_group_commit(flusher: &Flusher) {
     let mut gathering = Gathering::default();
+    let mut choice = Choice::new(Instant::now());
     while let Some((waiting, appends)) = flusher.queue.wait_for_urgent() {
-        let round = group_commit::run(flusher, waiting);
+        let round = group_commit::run(flusher, waiting, &mut choice);
         if let Some(wait) = round.and_then(|round| gathering.plan(appends, &round)) {
             flusher.queue.wait_for_appends(wait.appends, wait.limit);
         }
@@ -54,7 +59,7 @@ pub(super) fn run_pending(flusher: &Flusher) {
     loop {
         let waiting = flusher.queue.take_urgent();
         if !waiting.is_empty() {
-            group_commit::run(flusher, waiting);
+            group_commit::run(flusher, waiting, &mut Choice::new(Instant::now()));
         } else if let Some(work) = flusher.queue.take_background() {
             perform(flusher, work);
         } else {
