@@ -64,18 +64,17 @@ impl ProducerExpiry {
                 );
             }
         }
-        let concern = limit
-            .is_reached()
-            .then(|| (String::new(), too_many(broker, limit.max)));
+        let rejected = limit.rejected_topic();
+        let concern = rejected.map(|topic| (String::new(), too_many(broker, &topic, limit.max)));
         broker.concerns().replace("too-many-producers", concern);
     }
 }
 
-fn too_many(broker: &Broker, max: usize) -> Concern {
+fn too_many(broker: &Broker, topic: &str, max: usize) -> Concern {
     let id = broker.id;
     Concern {
         problem: format!(
-            "Node {id} rejects new idempotent producers, because it has memory for only {max} pairs of producer and partition."
+            "Node {id} rejects new idempotent producers of topic {topic}, because it has memory for only {max} pairs of producer and partition, and keeps some for other topics."
         ),
         advice: format!(
             "Look for an application that creates a producer for each record, or give node {id} more memory. Producers make room after 15 idle minutes."

@@ -145,7 +145,7 @@ impl Log {
         }
         shared.last_flush.store(now, Ordering::Relaxed);
         let doubts = mending::Doubts::of(&shared);
-        let counted_producers = settings.producers.add_log();
+        let counted_producers = settings.producers.add_log(&shared.partition().topic);
         // The number of bytes after an earlier snapshot is not known.
         let lacks_snapshot = producers.latest_snapshot_offset() != Some(log_end);
         let since_snapshot = segments

@@ -153,3 +153,22 @@ fn scrub_reads_a_segment_directly_only_after_its_appends_but_a_repair_at_once() 
     segment.recent.forget();
     assert!(scrub().is_some());
 }
+
+#[test]
+fn topic_with_ever_new_producers_leaves_room_for_other_topics() {
+    let mut bench = Bench::new(TopicConfig::default());
+    Arc::get_mut(&mut bench.settings).unwrap().producers.max = 80;
+    let mut greedy = bench.create();
+    let admitted = (0..100).filter(|id| produce(&mut greedy, *id, 0).is_ok());
+    assert_eq!(admitted.count(), 70);
+    assert_eq!(
+        bench.settings.producers.rejected_topic().as_deref(),
+        Some("t")
+    );
+    let (other, config) = (TopicPartition::new("other", 0), Arc::default());
+    let mut other = bench
+        .loader(LastStop::Clean)
+        .create(&other, None, &config)
+        .unwrap();
+    assert!((0..8).all(|id| produce(&mut other, id, 0).is_ok()));
+}
