@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, Signal, set_parent_process_death_signal, setrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
@@ -10,6 +11,8 @@ const SEED: &str = "SIMULATOR_SEED";
 const LANE: &str = "SIMULATOR_LANE";
 /// Ends a loop that makes no call, in which the simulated time stands still.
 const PROCESSOR_SECONDS: u64 = 600;
+/// Ends a process that uses no processor for this long.
+const LONGEST_REAL_WAIT: Duration = Duration::from_secs(120);
 const TRACE: &str = "trace: ";
 
 /// A command that runs one test of this program. Different lanes use different processors, if there are enough.
@@ -56,6 +59,33 @@ pub(crate) fn confine() {
             maximum: limit,
         },
     );
+    std::thread::spawn(abort_when_idle);
+}
+
+/// Simulated waits take no real time, so an idle process waits in a call that the simulator does not replace.
+fn abort_when_idle() {
+    let mut before = None;
+    loop {
+        std::thread::sleep(LONGEST_REAL_WAIT);
+        // The fields for the time in user space and in the kernel follow the name, which is in parentheses.
+        let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+        let fields = stat
+            .rsplit(')')
+            .next()
+            .unwrap_or_default()
+            .split_whitespace();
+        let ticks: u64 = fields
+            .skip(11)
+            .take(2)
+            .filter_map(|it| it.parse::<u64>().ok())
+            .sum();
+        if before.replace(ticks) == Some(ticks) && ticks > 0 {
+            eprintln!(
+                "the simulation hangs in a call that the simulator does not replace; a debugger shows which"
+            );
+            std::process::abort();
+        }
+    }
 }
 
 /// The seeds in an environment variable: a range, or a single one.

@@ -8,6 +8,13 @@
 //! - Exactly one thread runs at a time ([`turns`]). It can lose its turn only in one of these calls.
 //! - Each call takes some microseconds. If all threads wait, the time jumps to the next timer or packet.
 //! - No choice depends on a memory address, the real time, or the real scheduler.
+//!
+//! It assumes this of the standard library, parking_lot, mio and tokio. A new version of them may break it:
+//! - Every wait for another thread ends in `syscall(SYS_futex)` or a join, through the C library. Spinning is bounded.
+//! - Every other wait is a sleep or an `epoll_wait`, and every clock is read through the C library.
+//! - The seeds of hash maps come from `getrandom`.
+//!
+//! A wait that the simulator does not replace keeps the turn for ever. [`child`] then ends the process, and says so.
 
 #![cfg(target_os = "linux")]
 
