@@ -1,7 +1,7 @@
 // Adapter for kafkajs. It has no snappy, lz4 or zstd codec, so other packages supply them, as its docs describe.
 
 import { createRequire } from 'node:module'
-import { eventually, nodes } from '../suite.js'
+import { control, eventually, nodes } from '../suite.js'
 
 const require = createRequire(import.meta.url)
 const { CompressionCodecs, CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require('kafkajs')
@@ -340,6 +340,12 @@ function fromKafkajs (message, partition) {
   return { partition, offset: Number(message.offset), key: message.key, value: message.value, headers, timestamp: Number(message.timestamp) }
 }
 
+// disconnect() of kafkajs spins for ever if a node is missing that it has just fetched from.
+async function disconnect (consumer) {
+  if (nodes > 1) await control('start')
+  await consumer.disconnect()
+}
+
 class Reader {
   records = []
 
@@ -352,7 +358,7 @@ class Reader {
   }
 
   close () {
-    return this.consumer.disconnect()
+    return disconnect(this.consumer)
   }
 }
 
@@ -370,7 +376,7 @@ class Member {
   }
 
   close () {
-    return this.consumer.disconnect()
+    return disconnect(this.consumer)
   }
 }
 
