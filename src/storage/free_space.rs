@@ -66,6 +66,12 @@ impl Room {
         measured.is_none_or(|Measured { free, floor }| free.saturating_sub(floor) >= bytes)
     }
 
+    /// Whether `bytes` leave half of the reserve. True if the file system does not report its free space.
+    pub fn fits_into_reserve(&self, bytes: u64, disk: &dyn Disk, path: &Path) -> bool {
+        let measured = self.look(disk, path).ok();
+        measured.is_none_or(|Measured { free, floor }| free.saturating_sub(floor / 2) >= bytes)
+    }
+
     /// Whether `bytes` fit, and leave producers much room. True if the file system does not report its free space.
     pub fn fits_in_background(&self, bytes: u64, disk: &dyn Disk, path: &Path) -> bool {
         let margin = disk

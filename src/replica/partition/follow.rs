@@ -194,8 +194,16 @@ impl Partition {
         leader_epoch: LeaderEpoch,
         now: TimestampMs,
     ) -> Result<(), FollowError> {
-        if coordinator_topics::content(&self.name.topic).is_none() {
-            log.check_room(records.len())?;
+        if coordinator_topics::content(&self.name.topic).is_none()
+            && let Err(no_room) = log.check_room(records.len())
+        {
+            let markers = log.part_for_reserve(records);
+            if markers.len() < records.len() {
+                if !markers.is_empty() {
+                    append(log, &markers, leader_epoch, now)?;
+                }
+                return Err(no_room.into());
+            }
         }
         append(log, records, leader_epoch, now)
     }

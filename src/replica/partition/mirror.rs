@@ -250,7 +250,11 @@ fn append(
     leader_epoch: LeaderEpoch,
     now: TimestampMs,
 ) -> Result<(), MirrorError> {
-    log.check_room(records.len()).map_err(MirrorError::Disk)?;
+    if let Err(no_room) = log.check_room(records.len())
+        && log.part_for_reserve(records).len() < records.len()
+    {
+        return Err(MirrorError::Disk(no_room));
+    }
     match log.append_as_mirror(records, leader_epoch, now) {
         Ok(()) => return Ok(()),
         Err(error) if is_of_disk(&error) => return Err(MirrorError::Disk(error)),

@@ -27,6 +27,33 @@ enum Epoch {
 }
 
 impl Log {
+    /// The beginning of copied batches that may use the reserve of a full disk: up to the last transaction
+    /// marker. Its leader has written it into the reserve, too, and a committed transaction stays hidden
+    /// without it. The records of clients before it must leave half of the reserve.
+    pub fn part_for_reserve(&self, fetched: &Bytes) -> Bytes {
+        let directory = self.directory();
+        let fits = |bytes: usize| {
+            bytes == 0
+                || (directory.room).fits_into_reserve(
+                    bytes as u64,
+                    &**directory.disk(),
+                    directory.path(),
+                )
+        };
+        let (mut position, mut of_clients, mut end) = (0, 0, 0);
+        for batch in batches(fetched).map_while(Result::ok) {
+            position += batch.bytes().len();
+            if !batch.header.is_control() {
+                of_clients += batch.bytes().len();
+            } else if fits(of_clients) {
+                end = position;
+            } else {
+                break;
+            }
+        }
+        fetched.slice(..end)
+    }
+
     /// Appends complete batches fetched from the leader of `leader_epoch`, whose offsets must
     /// follow the log end offset. Ignores an incomplete last batch, and everything from the first
     /// batch of a newer epoch on: its leader may have replaced earlier records, too. `None` if

@@ -567,3 +567,31 @@ fn truncation_waits_for_room_on_a_full_disk() {
     log.truncate_fully_and_start_at(10, NOW).unwrap();
     assert_eq!(append(&mut log, &["x"]).unwrap().first_offset, 10);
 }
+
+#[test]
+fn follower_may_write_markers_into_the_reserve_but_few_records() {
+    let bench = Bench::small_segments(1 << 20);
+    let log = bench.create();
+    bench.disk.set_capacity(Some(100 << 20));
+    bench.directory.room.set_min_free(1 << 20);
+    let filler = bench
+        .disk
+        .open(&bench.path("filler"), klamm_base::disk::OpenMode::ReadWrite)
+        .unwrap();
+    filler.set_len((99 << 20) - bench.disk.used()).unwrap();
+    assert!(log.check_room(100).is_err());
+
+    let records = |bytes: usize| batch(&[(&"x".repeat(bytes), NOW)], Codec::None, Producer::NONE);
+    let commit = EndTransactionMarker {
+        result: TransactionResult::Commit,
+        coordinator_epoch: 1,
+    };
+    let (few, many, commit) = (records(100), records(600_000), commit.batch(NOW, 1, 0));
+    let allowed = |batches: &[&Bytes]| {
+        let fetched = Bytes::from_iter(batches.iter().flat_map(|it| it.iter().copied()));
+        log.part_for_reserve(&fetched).len()
+    };
+    assert_eq!(allowed(&[&few]), 0);
+    assert_eq!(allowed(&[&few, &commit, &few]), few.len() + commit.len());
+    assert_eq!(allowed(&[&commit, &many, &commit]), commit.len());
+}
