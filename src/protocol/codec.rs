@@ -2,6 +2,7 @@
 
 use std::error::Error;
 
+use bytes::Bytes;
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{HeaderVersion, VersionRange};
 
@@ -26,6 +27,11 @@ pub trait ApiMessage: HeaderVersion + Sized {
 pub trait ApiRequest: ApiMessage {
     const KEY: i16;
     type Response: ApiMessage;
+
+    /// Checks and reads a received body in one pass, if it has the [usual](crate::usual) form.
+    fn read_usual(_version: i16, _body: &Bytes) -> Option<Self> {
+        None
+    }
 
     /// The name of the API, for example `Produce`.
     fn name() -> &'static str {

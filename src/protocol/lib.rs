@@ -29,6 +29,7 @@ pub mod share;
 pub mod share_state;
 pub mod streams;
 pub mod supplement;
+pub mod usual;
 pub mod voters;
 mod wire;
 

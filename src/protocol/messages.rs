@@ -21,7 +21,11 @@ use super::supplement::{DeleteGroupsResponse, DescribeLogDirsResponse};
 
 /// Decodes the body of a received request, without its header. Records and strings are slices of
 /// the frame.
+#[inline]
 pub fn decode_request<R: ApiRequest>(version: i16, mut body: Bytes) -> Result<R, CodecError> {
+    if let Some(request) = R::read_usual(version, &body) {
+        return Ok(request);
+    }
     // Messages between nodes have no shape. Their reader limits the memory that it reserves.
     if R::KEY < peer::FIRST_KEY {
         shape::check(R::KEY, version, &body)?;
@@ -151,6 +155,16 @@ macro_rules! implement {
         )*
     };
     (@request $request:ident $response:ident wrapped) => {};
+    (@request FetchRequest FetchResponse) => {
+        impl ApiRequest for FetchRequest {
+            const KEY: i16 = <FetchRequest as Request>::KEY;
+            type Response = FetchResponse;
+
+            fn read_usual(version: i16, body: &Bytes) -> Option<Self> {
+                crate::usual::fetch::read(version, body)
+            }
+        }
+    };
     (@request $request:ident $response:ident $(supplement)?) => {
         impl ApiRequest for $request {
             const KEY: i16 = <$request as Request>::KEY;

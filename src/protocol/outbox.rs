@@ -65,6 +65,7 @@ impl Outbox {
 
     /// Announces a slice that the next response contains. Slices must be announced in the order in
     /// which they are encoded.
+    #[inline]
     pub fn expect(&mut self, slice: &Bytes) {
         let least = if self.queued + self.copied < COPIED_AT_MOST {
             COPY_BELOW
@@ -79,14 +80,17 @@ impl Outbox {
     }
 
     /// Encodes a frame with its length prefix. If `encode` fails, nothing of it is kept.
+    #[inline]
     pub fn frame<E>(&mut self, encode: impl FnOnce(&mut Outbox) -> Result<(), E>) -> Result<(), E> {
         let start = self.tail.len();
         if self.tail.capacity() == 0 {
             self.tail.reserve(FIRST_CAPACITY);
         }
-        self.tail.put_i32(0);
+        self.put_i32(0);
         let result = encode(self);
-        self.expected.clear();
+        if !self.expected.is_empty() {
+            self.expected.clear();
+        }
         self.copied = 0;
         if let Err(e) = result {
             self.tail.truncate(start);
@@ -98,6 +102,23 @@ impl Outbox {
         self.tail[start..start + 4].copy_from_slice(&(length as i32).to_be_bytes());
         self.queued += length + 4;
         self.cut_buffer = self.cut_buffer.max(self.tail.capacity());
+        if !self.inserts.is_empty() {
+            self.cut_at_inserts();
+        }
+        Ok(())
+    }
+
+    /// Stores the handle of `source`, if it is the next announced slice.
+    fn insert_expected(&mut self, source: &[u8]) -> bool {
+        let is_source = |next: &mut Bytes| std::ptr::eq(&next[..], source);
+        let Some(slice) = self.expected.pop_front_if(is_source) else {
+            return false;
+        };
+        self.inserts.push((self.tail.len(), slice));
+        true
+    }
+
+    fn cut_at_inserts(&mut self) {
         let mut cut = 0;
         for (at, slice) in self.inserts.drain(..) {
             let before = self.tail.split_to(at - cut).freeze();
@@ -107,7 +128,6 @@ impl Outbox {
             }
             self.parts.push_back(slice);
         }
-        Ok(())
     }
 
     /// Moves everything from `other` to the end.
@@ -167,7 +187,7 @@ impl Outbox {
 
     /// Frees the memory of an idle connection.
     pub fn release_memory(&mut self) {
-        if self.is_empty() {
+        if self.is_empty() && self.memory() > 0 {
             *self = Outbox::default();
         }
     }
@@ -189,17 +209,12 @@ unsafe impl BufMut for Outbox {
         self.tail.chunk_mut()
     }
 
+    // Inlined, a number becomes one store instead of a call of `memcpy`.
+    #[inline(always)]
     fn put_slice(&mut self, source: &[u8]) {
-        if source.len() >= SHORTEST_PART
-            && let Some(next) = self.expected.front()
-            && std::ptr::eq(next.as_ptr(), source.as_ptr())
-            && next.len() == source.len()
-        {
-            let slice = self.expected.pop_front().expect("there is a first element");
-            self.inserts.push((self.tail.len(), slice));
-            return;
+        if source.len() < SHORTEST_PART || !self.insert_expected(source) {
+            self.tail.extend_from_slice(source);
         }
-        self.tail.put_slice(source);
     }
 }
 

@@ -164,6 +164,7 @@ pub(crate) fn put_tagged<B: ByteBufMut>(buf: &mut B, fields: &Tagged) {
     }
 }
 
+#[inline]
 pub(crate) fn put_varint<B: ByteBufMut>(buf: &mut B, mut value: u32) {
     while value >= 0x80 {
         buf.put_u8(value as u8 | 0x80);

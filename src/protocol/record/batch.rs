@@ -73,6 +73,7 @@ pub fn claimed_size(bytes: &[u8]) -> Option<i64> {
 impl BatchHeader {
     /// Parses a header; `None` if `bytes` is shorter than [`HEADER_LEN`]. Validates nothing: the
     /// caller must check `magic` first.
+    #[inline]
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let b: &[u8; HEADER_LEN] = bytes.first_chunk()?;
         macro_rules! be {
@@ -121,15 +122,18 @@ impl BatchHeader {
     }
 
     /// Total size of the batch in bytes, including the header.
+    #[inline]
     pub fn size(&self) -> usize {
         LOG_OVERHEAD + self.batch_length.max(0) as usize
     }
 
+    #[inline]
     pub fn last_offset(&self) -> Offset {
         // A damaged header may have any values.
         (self.base_offset).saturating_add(i64::from(self.last_offset_delta))
     }
 
+    #[inline]
     pub fn next_offset(&self) -> Offset {
         self.last_offset().saturating_add(1)
     }

@@ -87,7 +87,7 @@ impl<'a> Iterator for HeaderIter<'a> {
 
 /// Reads a length and that many bytes. A negative length means null. The outer `None` means that
 /// `bytes` is too short.
-#[inline]
+#[inline(always)]
 fn take_bytes<'a>(bytes: &'a [u8], at: &mut usize) -> Option<Option<&'a [u8]>> {
     let Ok(len) = usize::try_from(take_i32(bytes, at)?) else {
         return Some(None);
@@ -109,7 +109,7 @@ pub(super) struct RawRecord<'a> {
 
 impl<'a> RawRecord<'a> {
     /// Reads the record at `at` and moves `at` to the next one.
-    #[inline]
+    #[inline(always)]
     pub fn take(body: &'a [u8], at: &mut usize) -> Result<Self, MalformedRecord> {
         let claimed = take_i32(body, at).ok_or(MalformedRecord::Premature)?;
         let rest = &body[*at..];
@@ -132,7 +132,7 @@ impl<'a> RawRecord<'a> {
         Ok(parsed)
     }
 
-    #[inline]
+    #[inline(always)]
     fn parse(record: &'a [u8]) -> Option<(Self, usize)> {
         // Byte 0 has the attributes, which are unused.
         record.first()?;

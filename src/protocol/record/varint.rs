@@ -9,15 +9,31 @@ pub const MAX_LEN: usize = 10;
 
 /// Reads an unsigned number of at most `MAX` bytes and moves `at` after it. `None` if it is
 /// truncated or too long.
-#[inline]
+#[inline(always)]
 fn take<const MAX: usize>(bytes: &[u8], at: &mut usize) -> Option<u64> {
+    // Nearly all numbers have one or two bytes.
+    let first = u64::from(*bytes.get(*at)?);
+    if first < 0x80 {
+        *at += 1;
+        return Some(first);
+    }
+    let second = u64::from(*bytes.get(*at + 1)?);
+    let (value, length) = match second {
+        ..0x80 => (first & 0x7f | second << 7, 2),
+        _ => read_long(&bytes[*at..], MAX)?,
+    };
+    *at += length;
+    Some(value)
+}
+
+/// Returns the number and its length.
+#[inline(never)]
+fn read_long(bytes: &[u8], max: usize) -> Option<(u64, usize)> {
     let mut value = 0u64;
-    for i in 0..MAX {
-        let byte = *bytes.get(*at + i)?;
+    for (i, byte) in bytes.iter().take(max).enumerate() {
         value |= u64::from(byte & 0x7f) << (7 * i);
-        if byte < 0x80 {
-            *at += i + 1;
-            return Some(value);
+        if *byte < 0x80 {
+            return Some((value, i + 1));
         }
     }
     None
@@ -25,7 +41,7 @@ fn take<const MAX: usize>(bytes: &[u8], at: &mut usize) -> Option<u64> {
 
 /// Reads a signed 32-bit number and moves `at` after it. If it is malformed, returns `None` and
 /// keeps `at`.
-#[inline]
+#[inline(always)]
 pub fn take_i32(bytes: &[u8], at: &mut usize) -> Option<i32> {
     let raw = take::<5>(bytes, at)? as u32;
     Some((raw >> 1) as i32 ^ -((raw & 1) as i32))
@@ -33,7 +49,7 @@ pub fn take_i32(bytes: &[u8], at: &mut usize) -> Option<i32> {
 
 /// Reads a signed 64-bit number and moves `at` after it. If it is malformed, returns `None` and
 /// keeps `at`.
-#[inline]
+#[inline(always)]
 pub fn take_i64(bytes: &[u8], at: &mut usize) -> Option<i64> {
     let raw = take::<10>(bytes, at)?;
     Some((raw >> 1) as i64 ^ -((raw & 1) as i64))

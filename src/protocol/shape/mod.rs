@@ -40,7 +40,7 @@ const MAX_RESPONSE_ELEMENTS: usize = 1 << 21;
 /// beyond [`USUAL_NAME_BYTES`]. Otherwise a request of 1 MiB could cause work on 8 GiB.
 pub const MAX_REPEATED_BYTES: usize = 16 << 20;
 /// More than the longest name of a topic.
-const USUAL_NAME_BYTES: usize = 255;
+pub(crate) const USUAL_NAME_BYTES: usize = 255;
 
 /// The result of a successful check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -69,10 +69,10 @@ pub fn check(
         refusal(errors)
     };
     match Codec::from_id(batch.header().compression_id()) {
-        None | Some(Codec::None) => check_all(&batch.body()),
+        None | Some(Codec::None) => check_all(batch.body()),
         // The size was checked when the batch was validated.
         Some(codec) => {
-            compression::with_decompressed(codec, &batch.body(), i32::MAX as usize, check_all)?
+            compression::with_decompressed(codec, batch.body(), i32::MAX as usize, check_all)?
         }
     }
 }

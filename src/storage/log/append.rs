@@ -70,7 +70,7 @@ impl Log {
             self.check_room_for_producer(&header)?;
         }
         let stamped = validated.stamped_header(self.log_end_offset(), leader_epoch);
-        self.append_stamped(&stamped, &validated.body(), origin, guard, now)
+        self.append_stamped(&stamped, validated.body(), origin, guard, now)
     }
 
     /// Fails if clients' records of this size would use disk space that is reserved for the broker.

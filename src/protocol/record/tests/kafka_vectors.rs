@@ -144,7 +144,7 @@ fn batches_written_by_kafka_are_accepted_unchanged() {
         let validated = validate(Some(&bytes), &TopicConfig::default(), 11, T)
             .unwrap_or_else(|e| panic!("{codec:?}: {e}"));
         assert_eq!(
-            [&validated.stamped_header(0, 9), &validated.body()[..]].concat(),
+            [&validated.stamped_header(0, 9), validated.body()].concat(),
             bytes,
             "{codec:?}"
         );

@@ -139,7 +139,7 @@ proptest! {
         let batch = Bytes::from(batch);
         let Ok(validated) = validate(Some(&batch), &config, 11, NOW) else { return Ok(()) };
 
-        let written: Bytes = [&validated.stamped_header(1000, 3)[..], &validated.body()].concat().into();
+        let written: Bytes = [&validated.stamped_header(1000, 3)[..], validated.body()].concat().into();
         prop_assert_eq!(written.len(), validated.size());
         let all: Vec<_> = decode(&written, LIMIT).collect::<Result<_, _>>().expect("accepted batches can be read");
         prop_assert_eq!(all.len(), 1);

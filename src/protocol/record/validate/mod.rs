@@ -86,8 +86,8 @@ impl Validated {
     }
 
     /// The records, which follow the header.
-    pub fn body(&self) -> Bytes {
-        self.batch.slice(HEADER_LEN..)
+    pub fn body(&self) -> &[u8] {
+        &self.batch[HEADER_LEN..]
     }
 
     /// Size of header and body in the log, in bytes.
@@ -138,13 +138,13 @@ pub fn validate_counting(
     let rules = Rules { config, now };
 
     let validated = if codec == Codec::None {
-        finish(&rules, batch.header, &bytes, batch.body(), target)?
+        finish(&rules, batch.header, bytes, batch.body(), target)?
     } else {
         let max = decompressed_max(config);
         let result = compression::with_decompressed(codec, batch.body(), max, |body| {
             *decompressed += body.len();
             check_record_sizes(body, config)?;
-            finish(&rules, batch.header, &bytes, body, target)
+            finish(&rules, batch.header, bytes, body, target)
         });
         // A codec does not tell how far it got before an error.
         result.inspect_err(|_| *decompressed += max)??
@@ -165,7 +165,10 @@ pub fn validate_counting(
 fn decompressed_max(config: &TopicConfig) -> usize {
     let by_topic = (config.max_message_bytes.max(0) as usize).saturating_mul(DECOMPRESSED_FACTOR);
     let least = DECOMPRESSED_MIN.min(Share::Requests.bytes() as usize / 8);
-    by_topic.clamp(least, DECOMPRESSED_MAX)
+    by_topic.clamp(
+        least,
+        DECOMPRESSED_MAX.min(Share::Requests.bytes() as usize),
+    )
 }
 
 /// `ProduceRequest.validateRecords`: requires exactly one batch, in format v2. Drops a truncated
@@ -287,7 +290,7 @@ fn check_record_sizes(body: &[u8], config: &TopicConfig) -> Result<(), Refusal> 
 fn finish(
     rules: &Rules<'_>,
     mut header: BatchHeader,
-    batch: &Bytes,
+    batch: Bytes,
     body: &[u8],
     target: Compression,
 ) -> Result<Validated, Refusal> {
@@ -314,7 +317,7 @@ fn finish(
     }
     Ok(Validated {
         header,
-        batch: batch.clone(),
+        batch,
         recompressed: false,
     })
 }

@@ -66,7 +66,7 @@ impl Rules<'_> {
     }
 
     /// `LogValidator.validateKey`, `validateTimestamp`.
-    #[inline]
+    #[inline(always)]
     fn fault(
         &self,
         header: &BatchHeader,

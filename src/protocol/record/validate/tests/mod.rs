@@ -59,7 +59,7 @@ fn refused(batch: &Bytes, config: &TopicConfig, code: ErrorCode) -> Refusal {
 fn written(validated: &Validated, base_offset: Offset) -> (BatchHeader, Vec<Record>) {
     let bytes: Bytes = [
         &validated.stamped_header(base_offset, 7)[..],
-        &validated.body(),
+        validated.body(),
     ]
     .concat()
     .into();
