@@ -25,6 +25,7 @@ pub use hyper::{Method, StatusCode, header};
 
 pub use caller::{Caller, Credentials, Login};
 pub use error::Error;
+pub use node::responses_bytes;
 pub use node::{LentClient, Node};
 pub use pool::{Exceeded, Pool, Share};
 pub use request::{Request, parse_json};

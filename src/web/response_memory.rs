@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use crate::caller::Caller;
 use crate::error::Error;
-use crate::node::RESPONSES_BYTES;
+use crate::node::responses_bytes;
 
 /// Responses up to this size are not counted, so large ones cannot keep them waiting.
 const UNCOUNTED: usize = 64 << 10;
@@ -17,7 +17,7 @@ impl Caller {
             return Ok(bytes);
         }
         // Even the largest response must fit into the share of a user.
-        let counted = bytes.len().min(RESPONSES_BYTES / 4);
+        let counted = bytes.len().min(responses_bytes() / 4);
         let share = self.node.response_memory.take(&self.session, counted);
         Ok(share.map_err(|_| busy())?.attach_to(bytes))
     }

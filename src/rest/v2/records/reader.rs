@@ -16,7 +16,7 @@ use klamm_client::Consumer;
 use klamm_client::consumer::{ConsumerOptions, Polled, memory_of};
 use klamm_client::offsets::IsolationLevel;
 use klamm_registry::{Parsed, Registry};
-use klamm_web::{Caller, Error, Exceeded, LentClient, Pool, Share, Threads};
+use klamm_web::{Caller, Error, Exceeded, LentClient, Pool, Share, Threads, responses_bytes};
 
 /// Longest time for which a call waits for records.
 pub const LONGEST_WAIT: Duration = Duration::from_secs(20);
@@ -28,12 +28,8 @@ const LINGER: Duration = Duration::from_millis(10);
 const FETCH_BYTES: usize = 1 << 20;
 /// Largest decompressed batch.
 const BATCH_BYTES: usize = 32 << 20;
-/// Memory for all responses, until their clients have received them.
-const RESPONSES_BYTES: usize = 256 << 20;
 /// Responses up to this size are not counted, so large ones cannot keep them waiting.
 const UNCOUNTED: usize = 64 << 10;
-/// Memory for all readers between two calls.
-const IDLE_BYTES: usize = 128 << 20;
 /// Most chunks that are converted at the same time.
 const CONVERSIONS: usize = 4;
 
@@ -43,7 +39,7 @@ pub type Positions = BTreeMap<TopicPartition, Offset>;
 /// What all readers of a node share.
 pub struct Resources {
     pub registry: Option<Arc<Registry>>,
-    /// Both count bytes.
+    /// The bytes of responses until their clients have received them, and of readers between two calls.
     responses: Arc<Pool>,
     idle: Arc<Pool>,
     conversions: Threads,
@@ -79,8 +75,8 @@ impl Resources {
     pub fn new(registry: Option<Arc<Registry>>) -> Arc<Self> {
         Arc::new(Self {
             registry,
-            responses: Pool::new(RESPONSES_BYTES),
-            idle: Pool::new(IDLE_BYTES),
+            responses: Pool::new(responses_bytes()),
+            idle: Pool::new(responses_bytes() / 2),
             conversions: Threads::new(CONVERSIONS),
         })
     }
@@ -197,7 +193,18 @@ impl Reader {
             // The records may have been fetched before the right was taken away.
             let topic = &chunk.partition.topic;
             caller.check(AclOperation::Read, AclResourceType::Topic, topic)?;
-            hold(&mut memory, page.json_len() + memory_of_chunk(&chunk))?;
+            // The records stay in memory while their JSON is written, which is longer.
+            let copies = if page.count == 0 { 1 } else { 3 };
+            match hold(
+                &mut memory,
+                page.json_len() + copies * memory_of_chunk(&chunk),
+            ) {
+                Err(_) if page.count > 0 => {
+                    self.rest = Some(chunk);
+                    break;
+                }
+                held => held?,
+            }
             let (filled, chunk, pause) = resources.convert(caller, page, chunk).await?;
             page = filled;
             hold(&mut memory, page.json_len())?;
