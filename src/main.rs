@@ -11,12 +11,15 @@ use std::process::ExitCode;
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Without a background thread, the allocator frees memory only while it is used, so an idle broker
-/// would keep the memory of its last burst.
+/// would keep the memory of its last burst. By default, a thread tidies its cache after allocating 64 KiB, which
+/// are only four buffers of connections.
 #[cfg(target_os = "linux")]
 // SAFETY: the allocator reads exactly this symbol and expects a pointer to a zero-terminated string.
 #[unsafe(export_name = "_rjem_malloc_conf")]
-pub static MALLOC_CONF: Option<&'static std::ffi::c_char> =
-    Some(unsafe { &*c"background_thread:true,dirty_decay_ms:3000,muzzy_decay_ms:0".as_ptr() });
+pub static MALLOC_CONF: Option<&'static std::ffi::c_char> = Some(unsafe {
+    &*c"background_thread:true,dirty_decay_ms:3000,muzzy_decay_ms:0,tcache_gc_incr_bytes:1048576"
+        .as_ptr()
+});
 
 /// A static binary would load the modules that /etc/nsswitch.conf names. They belong to another version
 /// of glibc, and can crash it. /etc/hosts and DNS are built in.

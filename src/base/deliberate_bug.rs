@@ -125,6 +125,10 @@ pub enum Bug {
     ClockChoosesPath,
     /// A schedule releases records while it reads the log again.
     CursorMovesInRefill,
+    /// A running leader gives up its lead before its successor has its records.
+    EarlyHandOver,
+    /// A request reserves its memory in steps, and waits for more while it holds some.
+    PartialReservation,
 }
 
 #[cfg(debug_assertions)]

@@ -11,8 +11,10 @@ pub mod doctor;
 pub mod epoch_search;
 pub mod front;
 pub mod links;
+pub mod member_memory;
 pub mod membership;
 pub mod replication;
+pub mod request_memory;
 pub mod response_memory;
 pub mod restores;
 pub mod server;
@@ -84,6 +86,8 @@ pub struct Broker {
     pub replication: Replication,
     pub cleaner: LogCleaner,
     pub fetch_sessions: FetchSessionCache,
+    pub request_memory: Arc<request_memory::RequestMemory>,
+    pub member_memory: Arc<member_memory::MemberMemory>,
     pub response_memory: ResponseMemory,
 
     pub groups: GroupCoordinator,

@@ -6,7 +6,8 @@
 //! | three quarters | fetches get few records, and clients that have stopped reading are disconnected |
 //! | all | so is each client whose large response does not fit into its socket |
 //!
-//! Nothing waits for this memory, so clients that do not read delay no others.
+//! Nothing waits for this memory, so clients that do not read delay no others. A control group also charges the bytes in
+//! sockets to the node. Those of full sockets count for the second row only, because a client may just be far away.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -16,10 +17,13 @@ const UNCOUNTED: usize = 16 << 10;
 /// The memory of one partition in a fetch.
 const PARTITION_BYTES: usize = 512;
 const SMALL_FETCH: i32 = 64 << 10;
+/// A socket exceeds its limit by up to one packet of this size.
+const LARGEST_PACKET: usize = 64 << 10;
 
 pub struct ResponseMemory {
     limit: usize,
     used: Arc<AtomicUsize>,
+    in_sockets: Arc<AtomicUsize>,
 }
 
 /// Memory that is returned on drop.
@@ -31,11 +35,24 @@ impl ResponseMemory {
         Self {
             limit: limit as usize,
             used: Arc::default(),
+            in_sockets: Arc::default(),
         }
     }
 
     pub(crate) fn is_short(&self) -> bool {
-        self.used.load(Relaxed) > self.limit / 4 * 3
+        self.used.load(Relaxed) + self.in_sockets.load(Relaxed) > self.limit / 4 * 3
+    }
+
+    /// The bytes that a socket may hold before they are sent. More of them save wake-ups.
+    pub(crate) fn unsent_in_socket(&self) -> u32 {
+        (self.limit / 256).clamp(32 << 10, 4 << 20) as u32
+    }
+
+    /// For a socket that takes no more bytes.
+    pub(crate) fn for_full_socket(&self) -> Held {
+        let bytes = self.unsent_in_socket() as usize + LARGEST_PACKET;
+        self.in_sockets.fetch_add(bytes, Relaxed);
+        Held(Some((self.in_sockets.clone(), bytes)))
     }
 
     /// Lowers the requested bytes of a fetch.
@@ -106,6 +123,16 @@ mod tests {
         assert_eq!(memory.at_most(i32::MAX), i32::MAX);
         drop(waiting);
         assert!(memory.for_wait(1000).is_some());
+    }
+
+    #[test]
+    fn full_sockets_shorten_fetches_but_leave_room_for_waiting_ones() {
+        let memory = ResponseMemory::new(16 << 20);
+        let sockets = Vec::from_iter((0..100).map(|_| memory.for_full_socket()));
+        assert!(memory.is_short() && memory.for_wait(1000).is_some());
+        assert!(memory.keep_unsent(&mut Held::default(), 1 << 20));
+        drop(sockets);
+        assert!(!memory.is_short());
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use kafka_protocol::messages::AlterPartitionRequest;
+use kafka_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use kafka_protocol::messages::broker_registration_request::Feature;
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
@@ -12,6 +14,7 @@ use kafka_protocol::messages::{
     BrokerRegistrationResponse, CreateTopicsRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use klamm_protocol::repair::{SUCCESSOR, tag_offset};
 use uuid::Uuid;
 
 use super::*;
@@ -200,6 +203,46 @@ impl World {
         draft.skip_to(draft.offset() + 1);
         let decision = self.controller.broker_heartbeat(&draft, self.now, &request);
         self.take(decision)
+    }
+
+    /// The leader of a partition reports that `successor` has its log end.
+    pub fn proposal(&self, name: &str, index: i32, successor: i32) -> AlterPartitionRequest {
+        let topic = self.image.topic(name).unwrap();
+        let partition = topic.partition(index).unwrap();
+        let member = |id: &i32| BrokerState::default().with_broker_id((*id).into());
+        let data = PartitionData::default()
+            .with_partition_index(index)
+            .with_leader_epoch(partition.leader_epoch)
+            .with_partition_epoch(partition.partition_epoch)
+            .with_leader_recovery_state(partition.recovering.into())
+            .with_new_isr_with_epochs(partition.isr.iter().map(member).collect())
+            .with_unknown_tagged_fields(tag_offset(SUCCESSOR, successor.into()));
+        let asked = TopicData::default().with_topic_id(topic.id);
+        AlterPartitionRequest::default()
+            .with_broker_id(partition.leader.into())
+            .with_broker_epoch(self.epoch_of(partition.leader))
+            .with_topics(vec![asked.with_partitions(vec![data])])
+    }
+
+    /// Sends a [`Self::proposal`], and returns the error code.
+    pub fn propose(&mut self, name: &str, index: i32, successor: i32) -> i16 {
+        let request = self.proposal(name, index, successor);
+        let mut draft = self.image.clone();
+        draft.skip_to(draft.offset() + 1);
+        let decision = self.controller.alter_partition(&draft, &request, 3);
+        self.take(decision).topics[0].partitions[0].error_code
+    }
+
+    /// Every leader that is asked to hand over does so, to its first successor in the ISR.
+    pub fn hand_over(&mut self) {
+        for topic in self.image.clone().topics().iter_by_id() {
+            for (index, partition) in topic.iter() {
+                let mut successors = partition.successors().iter();
+                if let Some(&successor) = successors.find(|id| partition.isr.contains(id)) {
+                    self.propose(&topic.name, index, successor);
+                }
+            }
+        }
     }
 
     /// Sends a report of broker `id` in its current epoch, and holds the elections that become due.

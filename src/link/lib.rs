@@ -29,6 +29,7 @@ use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::links::{Link, MirrorState};
 use klamm_base::tasks::{spawn_isolated, spawn_vital};
+use klamm_broker::request_memory::RequestMemory;
 use klamm_broker::server::shared::Shared;
 use klamm_broker::{Broker, links};
 use klamm_client::Client;
@@ -101,7 +102,8 @@ impl Links {
         let [alter, describe, claimant, forward] = [(); 4].map(|()| Arc::downgrade(self));
         let (tasks, stop) = (shared.connections.clone(), shared.stop.clone());
         // Other topics and the commands need the rest.
-        let held_bytes = (self.broker.config().network.request_memory() / 2).min(u32::MAX.into());
+        let held_bytes = RequestMemory::for_waiting(self.broker.config().network.request_memory())
+            .min(u32::MAX.into());
         links::Links {
             held_bytes: Semaphore::new(held_bytes as usize),
             stop: shared.stop.clone(),

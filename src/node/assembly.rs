@@ -15,8 +15,10 @@ use klamm_broker::access::Access;
 use klamm_broker::cluster_view::current_config::Effective;
 use klamm_broker::cluster_view::endpoints::Endpoints;
 use klamm_broker::delivery::Shares;
+use klamm_broker::member_memory::MemberMemory;
 use klamm_broker::membership::Membership;
 use klamm_broker::membership::agreement::Agreement;
+use klamm_broker::request_memory::RequestMemory;
 use klamm_broker::response_memory::ResponseMemory;
 use klamm_broker::transactions::Transactions;
 use klamm_controller::ControllerHandle;
@@ -64,6 +66,8 @@ pub(super) fn assemble(
         replication: Default::default(),
         membership: Membership::new(Agreement::new(cluster_clock.clone(), protection)),
         cleaner: LogCleaner::new(clock.clone(), config.cleaner.clone()),
+        member_memory: MemberMemory::of_this_node(),
+        request_memory: RequestMemory::new(config.network.request_memory()),
         response_memory: ResponseMemory::new(Share::Responses.bytes()),
         fetch_sessions: FetchSessionCache::new(session_slots.max(0) as usize),
         groups: GroupCoordinator::new(GroupConfig::of(config), cluster_clock.clone(), events),

@@ -51,7 +51,7 @@ use klamm_base::config::Settings;
 use klamm_base::metrics::http::Part;
 use klamm_base::tasks::OwnThread;
 use klamm_broker::Broker;
-use klamm_broker::membership::lifecycle;
+use klamm_broker::membership::leaving;
 use klamm_controller::RunningController;
 use klamm_network::peer::Rejection;
 use klamm_tier::Tier;
@@ -189,11 +189,12 @@ impl Node {
         }
         let hands_over = self.broker.config().cluster.controlled_shutdown_enable;
         if hands_over && self.controller.is_some() && why.is_none() {
-            tokio::select! {
-                () = lifecycle::leave(&self.broker, self.epoch) => {}
-                () = tokio::time::sleep_until(deadline) => {}
-                () = &mut impatient => why = Some(SECOND_SIGNAL),
-            }
+            let signalled = async {
+                impatient.as_mut().await;
+                why = Some(SECOND_SIGNAL);
+            };
+            let leaving = leaving::leave(&self.broker, self.epoch, signalled);
+            let _ = tokio::time::timeout_at(deadline, leaving).await;
         }
         self.broker.shares.begin_shutdown();
         self.stop.cancel();
@@ -203,7 +204,7 @@ impl Node {
                 () = self.tasks.wait() => None,
                 () = tokio::time::sleep_until(deadline) => Some("shutdown.timeout.ms has passed"),
                 // Responses that wait for other nodes will not be complete.
-                () = lifecycle::no_controller(&self.broker) => Some("the cluster has no active controller"),
+                () = leaving::no_controller(&self.broker) => Some("the cluster has no active controller"),
                 () = &mut impatient => Some(SECOND_SIGNAL),
             };
         }

@@ -18,7 +18,7 @@ use klamm_base::metrics::http::Part;
 use klamm_base::tasks::spawn_vital;
 use klamm_broker::Broker;
 use klamm_broker::server::connections::Connections;
-use klamm_broker::server::limits::{Bounds, ConnectionLimits, RequestMemory, sockets_of_process};
+use klamm_broker::server::limits::{Bounds, ConnectionLimits, sockets_of_process};
 use klamm_broker::server::listener::{self, Bound, Listener};
 use klamm_broker::server::lobby::Lobby;
 use klamm_broker::server::shared::Shared;
@@ -102,7 +102,6 @@ pub(super) fn serve(
     bound: Vec<Listener>,
     broker: &Arc<Broker>,
     config: &BrokerConfig,
-    memory: &Arc<RequestMemory>,
     open: &Arc<Connections>,
     tasks: &TaskTracker,
     stop: &CancellationToken,
@@ -125,8 +124,7 @@ pub(super) fn serve(
         node_listener: bound[config.node_listener()].name().into(),
         lobby: Lobby::new(limits.for_nodes() / 2),
         limits,
-        memory: memory.clone(),
-        frame_limit: network.socket_request_max_bytes.max(1) as usize,
+        frame_limit: network.largest_request(),
         idle_after: match network.connections_max_idle_ms {
             // Stands for "never", and is still a valid timer.
             ..0 => Duration::from_secs(365 * 24 * 3600),

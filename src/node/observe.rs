@@ -26,7 +26,6 @@ use klamm_base::metrics::{Exporter, Metrics, Samples};
 use klamm_base::time::Clock;
 use klamm_broker::Broker;
 use klamm_broker::server::connections::Connections;
-use klamm_broker::server::limits::RequestMemory;
 use klamm_http::monitoring::{App, Check, Probe, Readiness};
 use klamm_link::Links;
 use klamm_network::quota::QuotaKind;
@@ -43,7 +42,6 @@ pub(super) struct Observed {
     pub broker: Arc<Broker>,
     pub links: Arc<Links>,
     pub tier: Arc<Tier>,
-    pub memory: Arc<RequestMemory>,
     pub connections: Arc<Connections>,
     pub stop: CancellationToken,
 }
@@ -101,7 +99,7 @@ pub(super) fn app(
 impl Observed {
     /// Queries the coordinator's shards. Call it only where blocking is allowed.
     fn collect(&self, runtime: &Handle, out: &mut Samples) {
-        let Observed { broker, memory, .. } = self;
+        let broker = &self.broker;
         let image = broker.metadata.image();
         out.broker_state(self.state(&image));
         // The image still names a controller that has lost its majority.
@@ -122,7 +120,7 @@ impl Observed {
             voters: quorum.voters,
             observers: quorum.observers,
         });
-        out.request_memory(memory.limit(), memory.free());
+        out.request_memory(broker.request_memory.limit(), broker.request_memory.free());
         out.fetch_sessions({
             let sessions = &broker.fetch_sessions;
             let (followers, followed) = broker.replication.follower_sessions.size();

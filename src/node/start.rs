@@ -30,7 +30,6 @@ use klamm_broker::membership::lifecycle::{self, Registration};
 use klamm_broker::membership::{agreement, directory_reports, events};
 use klamm_broker::replication::{balancing, following, isr, repair, reports};
 use klamm_broker::server::connections::Connections;
-use klamm_broker::server::limits::RequestMemory;
 use klamm_broker::server::listener::Listener;
 use klamm_controller::quorum::{MetadataChange, VoterNode};
 use klamm_controller::{ControllerOptions, RunningController};
@@ -271,22 +270,14 @@ impl Start {
         let is_member = !broker.peers.is_alone() || quorum.member_keys() != [quorum.key()];
         let previous = addresses::previous(&broker, &own).filter(|_| is_member);
         let places = others::places(&broker, &config, previous.clone());
-        let memory = RequestMemory::new(config.network.request_memory());
+        klamm_base::system::system().return_large_blocks_at_once();
         let connections = Arc::new(Connections::default());
         let (tasks, stop) = (&self.tasks, &self.stop);
         let tier = Tier::start(&broker, self.launch.machine.store.clone(), tasks, stop);
         let stop_serving = stop.child_token();
         let mut serve = || {
             let bound = std::mem::take(&mut bound);
-            serve(
-                bound,
-                &broker,
-                &config,
-                &memory,
-                &connections,
-                tasks,
-                &stop_serving,
-            )
+            serve(bound, &broker, &config, &connections, tasks, &stop_serving)
         };
         // Clients of a single node wait until it has started. Those of a cluster are better served
         // by another node.
@@ -334,7 +325,6 @@ impl Start {
             broker: broker.clone(),
             links: listening.links.clone(),
             tier: tier.clone(),
-            memory,
             connections,
             stop: stop_serving.clone(),
         });

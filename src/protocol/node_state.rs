@@ -16,6 +16,8 @@ pub const SLOW_LOOKUPS: &str = "slow-lookups";
 pub const RESTORING_TOPIC: &str = "restoring-topic";
 /// The kind of the concern that a node downloads records from the bucket. The status only warns.
 pub const DOWNLOADING: &str = "downloading";
+/// The kind of the concern that no follower catches up with a leader. The status warns, and that node should not stop.
+pub const NO_SUCCESSOR: &str = "no-successor";
 /// The kind of the event that a replica was elected after a crash, and a longer log has appeared since.
 pub const SHORTER_LOG: &str = "shorter-log";
 

@@ -1,5 +1,5 @@
 //! What replicas tell each other beyond Kafka's protocol: the message ReadReplica, and tagged fields
-//! in Kafka's messages. Only nodes at level 1 of `klamm.version` understand them.
+//! in Kafka's messages. They need at least level 1 of `klamm.version`.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +11,9 @@ use super::fields::{api, fields};
 /// The tag of a partition in an AlterPartition request: its leader has deleted the records before this
 /// offset.
 pub const DELETED_BEFORE: i32 = 10_000;
+/// The tag of a partition in an AlterPartition request, from level 4 on: its leader holds new appends, and the
+/// broker with this id has the earlier ones.
+pub const SUCCESSOR: i32 = 10_003;
 /// The tag of a partition in a Fetch response to a follower: compaction has removed tombstones or
 /// markers below this offset.
 pub const PURGED_TO: i32 = 10_001;

@@ -99,7 +99,7 @@ impl PartitionFetch {
             return PartitionFetch::Read(read);
         };
         let offset = Some(plan.offset());
-        if let Err(error) = plan.load().and_then(|()| read.take(plan, isolation)) {
+        if let Err(error) = plan.load().and_then(|()| read.take(&mut plan, isolation)) {
             let code = read.partition.read_failed(&error, offset);
             if read.leader.is_none() {
                 return PartitionFetch::Failed(code);

@@ -1,10 +1,10 @@
-//! Collects the changes of in-sync replicas that the partitions of this broker need, and turns them
+//! Collects the changes of in-sync replicas and the hand-overs that the partitions of this broker need, and turns them
 //! into requests to the controller. Reads no clock. Pure.
 //!
 //! Invariants: one request is open at a time, for all partitions together; a partition with an open
 //! change is in the open request, or is looked at again by the next review.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use klamm_base::ids::{BrokerId as Id, TopicId};
 use klamm_base::metadata::{MetadataDelta, MetadataImage};
 use klamm_base::tasks::DiskMutex;
 use klamm_base::time::Mono;
+use klamm_protocol::repair::{SUCCESSOR, tag_offset};
 
 /// Reviews of all partitions within `replica.lag.time.max.ms`. Lag is measured this exactly.
 const REVIEWS: u32 = 10;
@@ -62,7 +63,7 @@ pub struct IsrChange {
 }
 
 impl IsrChanges {
-    /// Adds partitions that a follower may join.
+    /// Adds partitions that a follower may join or take over.
     pub fn add(&self, partitions: Vec<Arc<Partition>>) {
         if !partitions.is_empty() {
             self.state.lock().due.extend(partitions);
@@ -136,11 +137,20 @@ impl IsrChanges {
                 .with_broker_epoch(requester.epoch),
             partitions: Vec::new(),
         };
-        let (mut due, mut flushing) = (due.into_iter(), Vec::new());
+        let urgency = replicas.urgency();
+        // Confirmations and reviews add a partition again while it waits.
+        let mut seen = HashSet::new();
+        let due = due.into_iter().filter(|it| seen.insert(Arc::as_ptr(it)));
+        let (mut due, mut flushing) = (due, Vec::new());
         while change.partitions.len() < PARTITIONS_PER_REQUEST
             && let Some(partition) = due.next()
         {
-            if let Some(isr) = partition.request_isr(now, requester.max_lag, is_eligible) {
+            if partition.is_stuck() {
+                // Its disk must not delay the other partitions.
+                flushing.push(partition);
+            } else if let Some(isr) =
+                partition.request_isr(now, requester.max_lag, urgency, is_eligible)
+            {
                 change.add(requester.id, partition, isr);
             } else if partition.isr_change_is_due() {
                 flushing.push(partition);
@@ -217,7 +227,9 @@ impl IsrChange {
                 .with_broker_id(BrokerId(id))
                 .with_broker_epoch(epoch)
         });
+        let successor = isr.successor.map(|id| tag_offset(SUCCESSOR, id.into()));
         let data = PartitionData::default()
+            .with_unknown_tagged_fields(successor.unwrap_or_default())
             .with_partition_index(partition.name().partition)
             .with_leader_epoch(isr.leader_epoch)
             .with_partition_epoch(isr.partition_epoch)

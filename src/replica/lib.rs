@@ -10,6 +10,7 @@ pub mod fetch_route;
 pub mod fetch_session;
 pub mod fetch_subscription;
 pub mod fetcher;
+pub mod hand_over;
 pub mod isolation;
 pub mod isr_changes;
 pub mod isr_tracker;

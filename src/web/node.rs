@@ -28,7 +28,9 @@ const SPARE_CLIENTS: usize = 64;
 /// All bodies fit into this many of the largest, unless `queued.max.request.bytes` is lower.
 const LARGEST_BODIES: usize = 8;
 /// Memory for the responses that clients have not received yet.
-pub(crate) const RESPONSES_BYTES: usize = 256 << 20;
+pub fn responses_bytes() -> usize {
+    (klamm_base::memory::total() as usize / 4).min(256 << 20)
+}
 
 pub struct Node {
     shared: Shared,
@@ -64,14 +66,15 @@ impl Node {
         let (largest, key) = of_kafka.min((of_http, "http.request.max.bytes"));
         // Bodies do not use the memory of Kafka's requests itself: they would wait for it a second
         // time, as the requests that they cause. Half of their own memory must hold the largest body.
-        let memory = (shared.memory.limit() as usize).clamp(2 * largest, LARGEST_BODIES * largest);
+        let memory = (shared.broker.request_memory.limit() as usize)
+            .clamp(2 * largest, LARGEST_BODIES * largest);
         Arc::new(Self {
             shared,
             clients: Mutex::default(),
             spare_clients: Mutex::default(),
             body_limit: (largest, key),
             body_memory: Pool::new(memory),
-            response_memory: Pool::new(RESPONSES_BYTES),
+            response_memory: Pool::new(responses_bytes()),
         })
     }
 

@@ -8,7 +8,7 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::{AlterClientQuotasRequest, CreateAclsRequest};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::metrics::http::Part;
-use klamm_broker::server::limits::{Bounds, ConnectionLimits, RequestMemory};
+use klamm_broker::server::limits::{Bounds, ConnectionLimits};
 use klamm_broker::server::lobby::Lobby;
 use klamm_broker::server::shared::Shared;
 use klamm_web::{Node, Routes};
@@ -77,7 +77,6 @@ fn web_node(node: &TestNode) -> Arc<Node> {
         limits: ConnectionLimits::new(bounds, 100),
         node_listener: node.node().listening()[0].0.as_str().into(),
         lobby: Lobby::new(1),
-        memory: RequestMemory::new(1 << 20),
         frame_limit: 1 << 20,
         idle_after: crate::support::node::DEADLINE,
         connections: Default::default(),

@@ -1,12 +1,11 @@
 //! The time between the verification request of a transaction's first batch and its append
 //! (KIP-890). The test steps the handler by hand.
 
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::*;
 use klamm_base::ErrorCode;
 use klamm_broker::api::Served;
 use klamm_broker::api::reply::Reply;
 use klamm_broker::api::session::Context;
+use klamm_protocol::usual::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 
 use crate::support::TestNode;
 use crate::support::everyday::{error, text, topic_name};
@@ -21,17 +20,22 @@ fn partition_created_during_verification_is_still_unknown() {
     client.make_topic("here");
     let mut txn = Txn::init(&mut client, "id", Speaks::V2);
     let topics = ["here", "late"].map(|topic| {
-        let partition =
-            PartitionProduceData::default().with_records(Some(txn.batch(topic, 0, "v")));
-        TopicProduceData::default()
-            .with_name(topic_name(topic))
-            .with_partition_data(vec![partition])
+        let partition = PartitionProduceData {
+            index: 0,
+            records: Some(txn.batch(topic, 0, "v")),
+        };
+        TopicProduceData {
+            name: topic_name(topic),
+            partition_data: [partition].into(),
+            ..Default::default()
+        }
     });
-    let request = ProduceRequest::default()
-        .with_transactional_id(Some(text("id").into()))
-        .with_acks(-1)
-        .with_timeout_ms(30_000)
-        .with_topic_data(topics.to_vec());
+    let request = ProduceRequest {
+        transactional_id: Some(text("id").into()),
+        acks: -1,
+        timeout_ms: 30_000,
+        topic_data: topics.into_iter().collect(),
+    };
 
     let (session, header) = context_for::<ProduceRequest>(&node, 12);
     let Reply::Postponed(asking) = request.handle(&Context {
@@ -43,7 +47,7 @@ fn partition_created_during_verification_is_still_unknown() {
     client.make_topic("late");
     let response = match node.block_on(asking) {
         Reply::Now(response) => response,
-        Reply::Later(acknowledged) => node.block_on(acknowledged),
+        Reply::Detached(acknowledged) => node.block_on(acknowledged),
         _ => panic!("a verified request is answered"),
     };
     let codes: Vec<_> = response

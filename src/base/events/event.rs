@@ -34,6 +34,7 @@ pub enum Kind {
     UploadsCutBack,
     BackupPurged,
 
+    HandOverBegun,
     LeaderElected,
     LeaderLost,
     IsrShrunk,
@@ -90,10 +91,9 @@ impl Kind {
             | NodeResumed | NodeLeaving | NodeStaying | DirectoryFailed | Repaired
             | RepairFailed | UncleanElection | RecordsSkipped | BucketClaimed | UploadsCutBack
             | BackupPurged => Part::Cluster,
-            LeaderElected | LeaderLost | IsrShrunk | IsrExpanded | MoveBegun | MoveEnded
-            | MoveCancelled | DiskMoveBegun | DiskMoveEnded | DiskMoveCancelled | Unknown => {
-                Part::Partitions
-            }
+            HandOverBegun | LeaderElected | LeaderLost | IsrShrunk | IsrExpanded | MoveBegun
+            | MoveEnded | MoveCancelled | DiskMoveBegun | DiskMoveEnded | DiskMoveCancelled
+            | Unknown => Part::Partitions,
             TopicCreated | PartitionsAdded | TopicDeleted | TopicRestored | ConfigChanged
             | UserChanged | UserDeleted | QuotaChanged | AclCreated | AclDeleted | OffsetsReset
             | OffsetsDeleted | GroupDeleted | LinkChanged | MirrorChanged | RecordsDeleted

@@ -51,6 +51,7 @@ struct Rare {
     last_known_elr: Replicas,
     adding: Replicas,
     removing: Replicas,
+    successors: Replicas,
     uploads: Option<Arc<Uploads>>,
 }
 
@@ -110,6 +111,17 @@ impl PartitionRegistration {
         self.rare.as_ref().map_or(&[], |r| &r.removing)
     }
 
+    /// The replicas to which the leader is asked to hand over, the best first. Empty unless a planned change
+    /// of the leader is waiting (decision 70).
+    pub fn successors(&self) -> &[BrokerId] {
+        self.rare.as_ref().map_or(&[], |r| &r.successors)
+    }
+
+    pub fn set_successors(&mut self, successors: Replicas) {
+        let rare = self.rare.take().map(|rare| *rare).unwrap_or_default();
+        self.keep(Rare { successors, ..rare });
+    }
+
     pub fn is_under_replicated(&self) -> bool {
         is_under_replicated(self.isr.len(), self.settled_replicas())
     }
@@ -132,6 +144,7 @@ impl PartitionRegistration {
         self.directories.get(at).copied()
     }
 
+    /// Also ends a hand-over.
     pub fn set_rare(
         &mut self,
         elr: Replicas,
@@ -144,6 +157,7 @@ impl PartitionRegistration {
             last_known_elr,
             adding,
             removing,
+            successors: Replicas::new(),
             uploads: self.uploads().cloned(),
         });
     }
@@ -181,11 +195,18 @@ impl PartitionRegistration {
             deleted_before: change.deleted_before.unwrap_or(self.deleted_before),
             rare: None,
         };
+        let is_same_leader = merged.leader == self.leader;
+        let successors = if is_same_leader {
+            self.successors()
+        } else {
+            &[]
+        };
         merged.keep(Rare {
             elr: pick(&change.elr, self.elr()),
             last_known_elr: pick(&change.last_known_elr, self.last_known_elr()),
             adding: pick(&change.adding, self.adding()),
             removing: pick(&change.removing, self.removing()),
+            successors: pick(&change.successors, successors),
             uploads: change.uploads.as_ref().or(self.uploads()).cloned(),
         });
         merged
@@ -223,6 +244,8 @@ pub struct PartitionChange {
     pub adding: Option<Replicas>,
     pub elr: Option<Replicas>,
     pub last_known_elr: Option<Replicas>,
+    /// `None` keeps them only if the leader stays.
+    pub successors: Option<Replicas>,
     pub recovering: Option<bool>,
     pub deleted_before: Option<Offset>,
     pub uploads: Option<Arc<Uploads>>,
@@ -241,6 +264,7 @@ impl PartitionChange {
             adding,
             elr,
             last_known_elr,
+            successors,
             recovering,
             deleted_before,
             uploads,
@@ -253,6 +277,7 @@ impl PartitionChange {
             && adding.is_none()
             && elr.is_none()
             && last_known_elr.is_none()
+            && successors.is_none()
             && recovering.is_none()
             && deleted_before.is_none()
             && uploads.is_none()

@@ -40,6 +40,7 @@ fn any_partition() -> impl Strategy<Value = PartitionRegistration> {
             let mut p = PartitionRegistration::new(replicas, directories, isr);
             (p.leader, p.leader_epoch, p.partition_epoch, p.recovering) = numbers;
             p.set_rare(elr, last, adding, removing);
+            p.set_successors(p.isr.iter().copied().skip(2).collect());
             p.set_uploads(p.recovering.then(|| uploads_of(p.leader)));
             p
         },
@@ -80,7 +81,7 @@ fn uploads_of(seed: i32) -> Arc<Uploads> {
 }
 
 fn any_change() -> impl Strategy<Value = PartitionChange> {
-    let lists = proptest::collection::vec(proptest::option::of(any_replicas()), 6);
+    let lists = proptest::collection::vec(proptest::option::of(any_replicas()), 7);
     let dirs = proptest::option::of(proptest::collection::vec(any_uuid(), 0..3));
     (
         any_uuid(),
@@ -102,6 +103,7 @@ fn any_change() -> impl Strategy<Value = PartitionChange> {
                 adding: lists.pop().flatten(),
                 elr: lists.pop().flatten(),
                 last_known_elr: lists.pop().flatten(),
+                successors: lists.pop().flatten(),
                 recovering,
                 deleted_before: leader.map(i64::from),
                 uploads: leader.map(uploads_of),

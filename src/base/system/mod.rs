@@ -168,6 +168,9 @@ pub trait System: Sync {
         None
     }
 
+    /// Has the allocator return blocks of several MiB to the system when they are freed, if it does not anyway.
+    fn return_large_blocks_at_once(&self) {}
+
     // The network
 
     /// The addresses of all interfaces, without those that are valid on one link only.
@@ -189,6 +192,9 @@ pub trait System: Sync {
 
     /// Has the kernel end a connection whose bytes stay unacknowledged for this long, if possible.
     fn set_dead_after(&self, _socket: &Socket, _silence: Duration) {}
+
+    /// Lets a socket take no further bytes while it has this many that it could not send, if possible.
+    fn limit_unsent(&self, _socket: &Socket, _bytes: u32) {}
 
     // Measurements
 
@@ -226,9 +232,29 @@ fn needs_linux() -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, "that is possible only on Linux")
 }
 
+/// The size of a page of memory. Asking the C library for it with every read would add up.
+pub(crate) fn page_size() -> usize {
+    static PAGE_SIZE: std::sync::LazyLock<usize> =
+        std::sync::LazyLock::new(rustix::param::page_size);
+    *PAGE_SIZE
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn socket_of_a_client_that_does_not_read_takes_little() {
+        use std::io::Write;
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut socket = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let _paused = listener.accept().unwrap();
+        socket.set_nonblocking(true).unwrap();
+        system().limit_unsent(&socket2::SockRef::from(&socket), 32 << 10);
+        let taken: usize = std::iter::from_fn(|| socket.write(&[0; 1 << 16]).ok()).sum();
+        assert!(taken < 1 << 20, "{taken} bytes");
+    }
 
     #[test]
     fn portable_path_finds_the_memory_and_addresses_of_the_machine() {

@@ -18,6 +18,7 @@ use super::{
 };
 use crate::doctor::causes::access::Closing::{ExpiredLogin, OtherProtocol, UnreadableRequest};
 use crate::doctor::causes::subject::{self, Subject};
+use crate::request_memory::Reserved;
 use klamm_base::metrics::authentication::Outcome;
 use klamm_protocol::header::{self, RequestHeader};
 use klamm_protocol::outbox::Outbox;
@@ -27,7 +28,7 @@ const SASL_AUTHENTICATE: i16 = 36;
 /// learns from the response to JoinCluster what is missing.
 const NODE_HANDSHAKE: [&str; 3] = ["PeerHello", "PeerProof", "JoinCluster"];
 
-type Handle = fn(&Arc<Session>, &RequestHeader, Bytes, &mut Outbox) -> Handled;
+type Handle = fn(&Arc<Session>, &RequestHeader, Bytes, Option<Reserved>, &mut Outbox) -> Handled;
 
 macro_rules! handlers {
     ($( $name:ident($request:ident) $min:literal ..= $max:literal => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? $([subject: $subject:ident])? ; )*) => {
@@ -69,6 +70,7 @@ const JOIN_PATIENCE: Duration = Duration::from_secs(5);
 pub fn dispatch(
     session: &Arc<Session>,
     mut frame: Bytes,
+    memory: Option<Reserved>,
     outbox: &mut Outbox,
 ) -> Result<Dispatched, String> {
     if !session.login.is_free()
@@ -101,7 +103,7 @@ pub fn dispatch(
         return Ok(Dispatched {
             row,
             version: requested.version,
-            handled: hold(session.clone(), frame),
+            handled: hold(session.clone(), frame, memory),
         });
     }
     let supported = (api.min..=api.max).contains(&requested.version);
@@ -116,7 +118,7 @@ pub fn dispatch(
     let handled = match header::take(&mut frame, flexible && supported) {
         Ok(header) if supported => {
             session.set_client_id(header.client_id.as_deref());
-            HANDLERS[row](session, &header, frame, outbox)
+            HANDLERS[row](session, &header, frame, memory, outbox)
         }
         Ok(header) => cluster::api_versions::unsupported_version(session, &header, outbox),
         Err(e) => Handled::Close(format!("{}: {e}", api.name)),
@@ -153,14 +155,14 @@ fn unsupported(session: &Session, api: &table::Api, version: i16, mut frame: Byt
 /// Holds a client's request until this broker has joined its cluster, which takes a moment after a
 /// restart. If it takes longer, the connection is closed, so that the client tries another broker.
 /// Closing it at once would make some clients believe that they must authenticate.
-fn hold(session: Arc<Session>, frame: Bytes) -> Handled {
+fn hold(session: Arc<Session>, frame: Bytes, memory: Option<Reserved>) -> Handled {
     let future = Box::pin(async move {
         let joined = session.broker.membership.joined.wait();
         if timeout(JOIN_PATIENCE, joined).await.is_err() {
             return Err("this broker has not joined its cluster yet".into());
         }
         let mut outbox = Outbox::default();
-        match dispatch(&session, frame, &mut outbox)?.handled {
+        match dispatch(&session, frame, memory, &mut outbox)?.handled {
             Handled::Done(answered) => Ok((outbox, answered)),
             Handled::Waiting { future, .. } => future.await,
             Handled::Close(reason) => Err(reason),

@@ -20,7 +20,7 @@ pub const FORWARD_TIMEOUT_MS: i32 = 30_000;
 /// Kafka measures the timeout until the controller starts to decide, klamm until the decision is
 /// durable and applied. This minimum prevents failures that Kafka would not have with very short
 /// timeouts.
-const LEAST_TIMEOUT: Duration = Duration::from_secs(2);
+pub const LEAST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of a request for a change. Its records are one batch, which every node must write and
 /// apply before the controller answers the next heartbeat.
 const CHANGE_MAX_BYTES: usize = 16 << 20;

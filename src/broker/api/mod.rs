@@ -18,6 +18,7 @@ mod error_code;
 mod feature;
 mod forward;
 pub mod group;
+mod hand_overs;
 pub mod http_login;
 mod incidents;
 mod isolated;
@@ -32,11 +33,13 @@ pub mod table;
 mod throttle;
 pub mod topic;
 pub mod transaction;
+mod waiting_memory;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
+use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::protocol::HeaderVersion;
 use tracing::error;
 
@@ -45,8 +48,10 @@ use self::incidents::Watched;
 use self::reply::{Pending, Reply};
 use self::session::{Context, Session};
 use self::throttle::{Charge, ThrottleTime};
+use self::waiting_memory::WaitingMemory;
 use crate::doctor::causes::access::Closing;
 use crate::doctor::causes::subject::Subject;
+use crate::request_memory::Reserved;
 use klamm_base::disk;
 use klamm_protocol::ApiRequest;
 use klamm_protocol::header::RequestHeader;
@@ -96,10 +101,12 @@ fn run<R: Served>(
     session: &Arc<Session>,
     header: &RequestHeader,
     body: Bytes,
+    reserved: Option<Reserved>,
     outbox: &mut Outbox,
 ) -> Handled {
     let version = header.api.version;
-    let mut charge = Charge::begin(session, header, body.len());
+    let bytes = body.len();
+    let mut charge = Charge::begin(session, header, bytes);
     let request = match klamm_protocol::decode_request::<R>(version, body) {
         Ok(request) => request,
         Err(e) => {
@@ -118,11 +125,10 @@ fn run<R: Served>(
         Reply::Now(response) => answer::<R>(&charge, correlation_id, version, response, outbox)
             .inspect(|answered| watched.answered(answered.error_code))
             .map_or_else(Handled::Close, Handled::Done),
-        Reply::Later(_) if !charge.exceeds_quota() => {
-            wait::<R>(charge, watched, header, reply, false)
-        }
-        Reply::Later(_) | Reply::Alone(_) | Reply::Postponed(_) => {
-            wait::<R>(charge, watched, header, reply, true)
+        Reply::Later(_) | Reply::Detached(_) | Reply::Alone(_) | Reply::Postponed(_) => {
+            let is_produce = R::KEY == ProduceRequest::KEY;
+            let memory = WaitingMemory::new(session, reserved, bytes, is_produce, &reply);
+            wait::<R>(charge, watched, header, reply, memory)
         }
         Reply::Silent => Handled::Done(unanswered(&charge)),
         Reply::Close(reason) => Handled::Close(reason.into()),
@@ -134,19 +140,27 @@ fn wait<R: Served>(
     watched: Watched,
     header: &RequestHeader,
     mut reply: Reply<R::Response>,
-    alone: bool,
+    mut memory: WaitingMemory,
 ) -> Handled {
+    // Not in the future, which runs only when the earlier responses are complete.
+    if let Err(reason) = memory.follow(&reply) {
+        return Handled::Close(reason.into());
+    }
+    let alone = charge.exceeds_quota() || !matches!(reply, Reply::Later(_) | Reply::Detached(_));
     let (correlation_id, version) = (header.correlation_id, header.api.version);
     let future = Box::pin(async move {
         let mut outbox = Outbox::default();
         let response = loop {
             reply = match reply {
                 Reply::Now(response) => break response,
-                Reply::Later(response) | Reply::Alone(response) => break response.await,
+                Reply::Later(response) | Reply::Detached(response) | Reply::Alone(response) => {
+                    break response.await;
+                }
                 Reply::Postponed(reply) => reply.await,
                 Reply::Silent => return Ok((outbox, unanswered(&charge))),
                 Reply::Close(reason) => return Err(reason.into()),
-            }
+            };
+            memory.follow(&reply)?;
         };
         let answered = answer::<R>(&charge, correlation_id, version, response, &mut outbox)?;
         watched.answered(answered.error_code);

@@ -6,7 +6,7 @@
 
 use std::pin::Pin;
 
-/// The waiting phase. It owns all its data, because the bytes of the request may be freed before.
+/// The waiting phase. It owns all its data.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 pub enum Reply<T> {
@@ -14,6 +14,8 @@ pub enum Reply<T> {
     Now(T),
     /// The response must wait. The connection's next requests are handled meanwhile.
     Later(Pending<T>),
+    /// Like `Later`, and it keeps no part of the request, whose memory is therefore free.
+    Detached(Pending<T>),
     /// The response must wait, and the connection's next request is not handled before it is
     /// complete. For requests whose effect the next one may need, such as topic creation.
     Alone(Pending<T>),

@@ -40,6 +40,7 @@ pub(super) mod requests {
     pub use klamm_protocol::supplement::{
         ApiVersionsRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
     };
+    pub use klamm_protocol::usual::produce::ProduceRequest;
     pub use klamm_protocol::voters::AlterVoterRequest;
 }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -32,13 +33,13 @@ pub async fn copy(broker: Arc<Broker>, stop: CancellationToken) {
             }
             let events = events.iter().map(|event| event.to_json().into()).collect();
             let request = CopyEventsRequest { events };
-            let mut copies = 0;
-            for id in keepers {
-                let sent = timeout(PATIENCE, send(&broker, id, &request)).await;
-                copies += usize::from(sent == Ok(Some(())));
-                if copies == COPIES {
-                    break;
-                }
+            let (mut keepers, mut missing) = (keepers.into_iter(), COPIES);
+            // Together, because a stopping node cannot wait for one that does not answer.
+            while missing > 0 && keepers.len() > 0 {
+                let asked = keepers.by_ref().take(missing);
+                let sent = asked.map(|id| timeout(PATIENCE, send(&broker, id, &request)));
+                let sent = join_all(sent).await;
+                missing -= sent.iter().filter(|it| **it == Ok(Some(()))).count();
             }
         }
     };

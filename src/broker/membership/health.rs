@@ -1,4 +1,6 @@
-//! What this node tells `klamm cluster status` about its disks and logs.
+//! What this node tells `klamm cluster status` about its disks, logs and memory.
+
+use std::time::{Duration, Instant};
 
 use crate::Broker;
 use klamm_base::concerns::Concern;
@@ -7,8 +9,10 @@ use klamm_replica::manager::PossibleLoss;
 
 /// Number of partitions or paths that a sentence names.
 const NAMED: usize = 3;
+/// Requests that queue for memory this long are more than a burst.
+const LONG_QUEUE: Duration = Duration::from_secs(10);
 /// A replica cannot tell these cases apart, because its high watermark trails that of its leader.
-const USUALLY_HARMLESS: &str = "That is normal after a failover or a move. No record with acks=all is lost then, unless the log of the new leader was damaged or elected uncleanly. ";
+const USUALLY_HARMLESS: &str = "That is normal after a failover. No record with acks=all is lost then, unless the log of the new leader was damaged or elected uncleanly. ";
 
 /// What is wrong now, with the kind of each problem.
 pub fn problems(broker: &Broker) -> Vec<(&'static str, Concern)> {
@@ -53,6 +57,46 @@ pub fn problems(broker: &Broker) -> Vec<(&'static str, Concern)> {
             "failed-log",
             format!("Node {id} cannot use its logs of {names}: {reason}."),
             format!("Fix the cause, and restart node {id}."),
+        );
+    }
+    let full_for = broker.request_memory.full_for(Instant::now());
+    let is_recent = |at: Instant| at.elapsed() < LONG_QUEUE;
+    let lack = if full_for >= LONG_QUEUE {
+        Some(format!(
+            "have had to wait for memory for {} s, so their clients are slow or time out",
+            full_for.as_secs()
+        ))
+    } else {
+        let refused = broker
+            .request_memory
+            .refused_at()
+            .filter(|at| is_recent(*at));
+        refused.map(|_| {
+            "lose their connections, because too many others wait for their responses".into()
+        })
+    };
+    if let Some(lack) = lack {
+        add(
+            "request-memory-full",
+            format!("Large requests to node {id} {lack}."),
+            format!(
+                "Give node {id} more memory, or let fewer clients send large requests to it at the same time. Its requests get a quarter of its memory, or queued.max.request.bytes."
+            ),
+        );
+    }
+    if let Some((_, group)) = broker
+        .member_memory
+        .last_rejected()
+        .filter(|it| is_recent(it.0))
+    {
+        add(
+            "member-memory-full",
+            format!(
+                "Node {id} rejects members of group {group:?}, because it has no memory for their subscriptions."
+            ),
+            format!(
+                "Let the members subscribe to fewer topics, or give node {id} more memory. Subscriptions get 1/32 of it."
+            ),
         );
     }
     found

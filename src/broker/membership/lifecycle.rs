@@ -1,5 +1,4 @@
-//! The states of this broker in the cluster: registered, alive by heartbeats, fenced or unfenced,
-//! shutting down.
+//! The states of this broker in the cluster: registered, alive by heartbeats, fenced or unfenced.
 //!
 //! A single node goes through the same states as a node of a cluster: `registered and fenced →
 //! caught up → unfenced → … → shut down`. The active controller may be on any node and may change
@@ -11,7 +10,7 @@ use std::time::Duration;
 use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest};
 use kafka_protocol::protocol::StrBytes;
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 use uuid::Uuid;
@@ -29,15 +28,10 @@ use klamm_base::time::Mono;
 use klamm_network::peer::COPY_ADVICE;
 
 /// Pause before the next attempt when the controller cannot decide yet.
-const RETRY_AFTER: Duration = Duration::from_millis(20);
+pub(super) const RETRY_AFTER: Duration = Duration::from_millis(20);
 /// Least interval of the heartbeats of a broker that is alone in its cluster. They only show that
 /// the two halves of the process still talk to each other.
 const ALONE: Duration = Duration::from_secs(2);
-/// A stopping broker waits this long for a new controller.
-const ABANDONED: Duration = Duration::from_secs(2);
-/// A stopping broker still serves this long after the hand-over, so that producers get the new
-/// leaders in a response. After a closed connection, librdkafka needs up to a second to find them.
-const REDIRECTING: Duration = Duration::from_millis(200);
 
 /// The data of a registration.
 pub struct Registration {
@@ -104,7 +98,7 @@ async fn become_unfenced(broker: &Broker, epoch: i64) -> bool {
     loop {
         // If one batch has this registration and the one that replaces it, no metadata is applied.
         let _ = timeout(interval(broker), broker.catch_up()).await;
-        match heartbeat(broker, epoch, false).await {
+        match heartbeat(broker, epoch, Wish::Run).await {
             Ok(beat) if !beat.is_fenced => return true,
             Err(error) if is_replaced(&error) => return false,
             _ => sleep(RETRY_AFTER).await,
@@ -171,7 +165,7 @@ fn why_rejected(code: ErrorCode, roles: Roles) -> &'static str {
     }
 }
 
-/// Sends heartbeats until `stop`, or until the broker [leaves](leave) the cluster. It runs on the thread for heartbeats,
+/// Sends heartbeats until `stop`, or until the broker [leaves](super::leaving) the cluster. It runs on the thread for heartbeats,
 /// so it must use no disk and lock no partition.
 pub async fn keep_alive(broker: Arc<Broker>, epoch: i64, stop: CancellationToken) {
     let (mut fenced, mut is_lost) = (false, false);
@@ -193,7 +187,7 @@ pub async fn keep_alive(broker: Arc<Broker>, epoch: i64, stop: CancellationToken
             return;
         }
         reported = broker.metadata.image().offset();
-        let beat = heartbeat(&broker, epoch, false).await;
+        let beat = heartbeat(&broker, epoch, Wish::Run).await;
         drop(is_leaving);
         match &beat {
             Ok(beat) if beat.is_fenced && !fenced && beat.wanted_fence => {
@@ -223,7 +217,7 @@ pub async fn keep_alive(broker: Arc<Broker>, epoch: i64, stop: CancellationToken
 }
 
 /// Whether the controller no longer has the registration of this process.
-fn is_replaced(error: &ApiError) -> bool {
+pub(super) fn is_replaced(error: &ApiError) -> bool {
     error.code == ErrorCode::StaleBrokerEpoch
 }
 
@@ -237,80 +231,6 @@ fn report_replaced(broker: &Broker) {
     };
     let notices = broker.peers.notices();
     notices.raise("registration-lost", id, concern);
-}
-
-/// Controlled shutdown: gives the lead of the metadata quorum and of all partitions to other nodes.
-/// Returns shortly after the controller lets this broker go, or after half of `shutdown.timeout.ms`.
-/// Clients must be served until then: they learn the new leaders from this broker, too.
-pub async fn leave(broker: &Broker, epoch: i64) {
-    *broker.membership.leaving.lock().await = true;
-    broker.controller.quorum().on_stopping();
-    broker.controller.quorum().hand_over().await;
-    let is_other = |b: &BrokerRegistration| b.id != broker.id && b.is_active();
-    if !broker
-        .metadata
-        .image()
-        .brokers()
-        .values()
-        .any(|b| is_other(b))
-    {
-        return;
-    }
-    let patience = broker.config().node.shutdown_timeout_ms.max(0) as u64 / 2;
-    let deadline = Instant::now() + Duration::from_millis(patience);
-    let leaving = async {
-        loop {
-            match heartbeat(broker, epoch, true).await {
-                Ok(beat) if beat.should_shut_down => break,
-                Err(error) if is_replaced(&error) => break,
-                _ => sleep(RETRY_AFTER).await,
-            }
-        }
-        broker.catch_up().await;
-    };
-    let leaving = async {
-        tokio::select! {
-            () = leaving => None,
-            () = no_controller(broker) => Some("the cluster has no active controller"),
-        }
-    };
-    let why = timeout_at(deadline, leaving).await;
-    if let Some(why) = why.unwrap_or(Some("the controller did not agree in time")) {
-        warn!("stopping before other brokers have taken over all partitions: {why}");
-        return;
-    }
-    let offline = offline_partitions(&broker.metadata.image(), broker.id);
-    if let Some(first) = offline.first() {
-        warn!(
-            partitions = offline.len(),
-            %first,
-            "no other in-sync replica can lead some partitions; they are offline until this broker returns"
-        );
-    }
-    sleep_until(deadline.min(Instant::now() + REDIRECTING)).await;
-}
-
-/// Returns when the cluster has been without an active controller for [`ABANDONED`]. All nodes may
-/// be stopping at the same time.
-pub async fn no_controller(broker: &Broker) {
-    let mut leaders = broker.controller.quorum().leaders();
-    while leaders.wait_for(Option::is_none).await.is_ok()
-        && timeout(ABANDONED, leaders.wait_for(Option::is_some))
-            .await
-            .is_ok()
-    {}
-}
-
-/// Partitions of this broker without a leader.
-fn offline_partitions(image: &MetadataImage, id: i32) -> Vec<String> {
-    let topics = image.topics().iter_by_id();
-    let offline = topics.flat_map(|topic| {
-        let partitions = topic.iter();
-        partitions
-            .filter(|(_, p)| !p.has_leader() && p.replicas.contains(&id))
-            .map(|(index, _)| format!("{}:{index}", topic.name))
-    });
-    offline.collect()
 }
 
 pub(super) fn session_timeout(broker: &Broker) -> Duration {
@@ -340,10 +260,19 @@ fn is_awaited(broker: &Broker, image: &MetadataImage, reported: Offset) -> bool 
     image.offset() > reported && image.brokers().values().any(|b| is_leaving(b))
 }
 
-struct Beat {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wish {
+    Run,
+    /// To stop after all hand-overs.
+    Stop,
+    /// To be replaced like a broker that has failed.
+    StopNow,
+}
+
+pub(super) struct Beat {
     wanted_fence: bool,
     is_fenced: bool,
-    should_shut_down: bool,
+    pub should_shut_down: bool,
 }
 
 /// Notes that the controller has accepted a heartbeat. After a gap, the broker may have been fenced and
@@ -356,17 +285,17 @@ async fn renew_session(broker: &Broker, until: Mono) {
 }
 
 /// Sends one heartbeat. Its timeout leaves time for another one before the session expires.
-async fn heartbeat(broker: &Broker, epoch: i64, want_shut_down: bool) -> Result<Beat, ApiError> {
+pub(super) async fn heartbeat(broker: &Broker, epoch: i64, wish: Wish) -> Result<Beat, ApiError> {
     let image = broker.metadata.image();
     let quorum = broker.controller.quorum();
-    let wanted_fence = quorum.is_unreachable();
+    let wanted_fence = wish == Wish::StopNow || quorum.is_unreachable();
     let request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(broker.id))
         .with_broker_epoch(epoch)
         .with_current_metadata_offset(image.offset())
         .with_offline_log_dirs(directories::failed(&broker.replicas, &image))
         .with_want_fence(wanted_fence)
-        .with_want_shut_down(want_shut_down);
+        .with_want_shut_down(wish != Wish::Run);
     // If this node is the controller, its successor counts the session from the last contact with the
     // voters.
     let session = session_timeout(broker).saturating_sub(quorum.since_confirmation());

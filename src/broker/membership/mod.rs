@@ -7,6 +7,7 @@ pub mod directory_reports;
 pub mod events;
 pub mod health;
 pub mod joined;
+pub mod leaving;
 pub mod lifecycle;
 
 use parking_lot::Mutex;

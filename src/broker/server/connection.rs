@@ -31,8 +31,8 @@ use super::closed::{Closed, invalid_frame, unreadable};
 use super::connections::Connections;
 use super::handover::{HttpConnection, begins_http};
 use super::input::Input;
-use super::limits::{Admission, Reserved};
-use super::measured::Measured;
+use super::limits::Admission;
+use super::measured::{Measured, Stopwatch};
 use super::node_watch::NodeWatch;
 use super::sending;
 use super::shared::Shared;
@@ -74,7 +74,6 @@ enum Answer {
 struct Queued {
     answer: Answer,
     measured: Measured,
-    _memory: Option<Reserved>,
 }
 
 /// The end of a pause that begins now, or of the current one if that is later.
@@ -83,6 +82,15 @@ fn later(until: Option<Instant>, mute: Duration) -> Option<Instant> {
         Duration::ZERO => until,
         mute => until.max(Some(Instant::now() + mute)),
     }
+}
+
+/// A second request is rarely the last one, so the list grows only once for all that a producer has under way.
+#[inline]
+fn push_unsent(unsent: &mut SmallVec<[Measured; 1]>, measured: Measured) {
+    if unsent.len() == unsent.inline_size() {
+        unsent.reserve(7);
+    }
+    unsent.push(measured);
 }
 
 pub struct Connection {
@@ -97,6 +105,8 @@ pub struct Connection {
     outbox: Outbox,
     /// For the outbox, once it had to wait.
     outbox_memory: Held,
+    /// For the socket, while it is full.
+    socket_memory: Option<Held>,
     /// Requests that have no response, or whose response is in the outbox.
     unsent: SmallVec<[Measured; 1]>,
     peer_done: bool,
@@ -108,8 +118,9 @@ pub struct Connection {
 
     idle_after: Duration,
     last_active: Instant,
-    /// Time of the last received bytes.
-    last_read: Instant,
+    stopwatch: Stopwatch,
+    /// Time of the last received bytes, by the stopwatch.
+    last_read: u64,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
     stopping: bool,
     turn: Turn,
@@ -130,11 +141,12 @@ impl Connection {
             session,
             admission,
             frame_limit: shared.frame_limit,
-            input: Input::new(shared.memory.clone(), idle_after),
+            input: Input::new(shared.broker.request_memory.clone(), idle_after),
             answers: VecDeque::new(),
             held_up: 0,
             outbox: Outbox::default(),
             outbox_memory: Held::default(),
+            socket_memory: None,
             unsent: SmallVec::new(),
             peer_done: false,
             timer: Box::pin(tokio::time::sleep(idle_after)),
@@ -143,7 +155,8 @@ impl Connection {
 
             idle_after,
             last_active: now,
-            last_read: now,
+            stopwatch: Stopwatch(now),
+            last_read: 0,
             stop: Box::pin(shared.stop.clone().cancelled_owned()),
             stopping: false,
             turn: Turn::default(),
@@ -198,6 +211,9 @@ impl Connection {
                     Either::Right((Err(error), _)) => Closed::Io(error),
                 });
             }
+            if matches!(closed, Closed::Unread | Closed::Idle) && !self.outbox.is_empty() {
+                self.stream.discard_unsent();
+            }
             self.end().await;
             Ok(closed)
         }
@@ -220,6 +236,7 @@ impl Connection {
     async fn end(&mut self) {
         // The goodbye may wait for a dead socket, and a newer connection must not.
         self.answers.clear();
+        self.input.release_frame();
         self.watch = None;
         self.stream.say_goodbye().await;
     }
@@ -264,27 +281,29 @@ impl Connection {
                 // Only a finished response, a completed write, the end of a pause or the stop can
                 // help now. Each of them wakes this task.
                 self.input.pause();
+                self.input.leave_queue();
                 self.outbox.release_memory();
                 if let Some(end) = self.muted_until.filter(|end| *end < self.timer_at) {
                     self.set_timer(end);
                 }
-                return Poll::Pending;
+                return self.poll_pace();
             }
             if self.turn.poll(cx).is_pending() {
                 self.input.pause();
                 return Poll::Pending;
             }
-            let Poll::Ready(read) = self.input.poll_read(&mut self.stream, cx) else {
+            let is_node = self.session.node().is_some();
+            let Poll::Ready(read) = self.input.poll_read(&mut self.stream, is_node, cx) else {
                 self.rest();
-                return Poll::Pending;
+                return self.poll_pace();
             };
             match read {
                 Ok(0) => self.peer_done = true,
                 Ok(bytes) => {
                     self.session.traffic().add_received(bytes);
                     self.turn.used(bytes);
-                    self.last_read = Instant::now();
-                    self.last_active = self.last_read;
+                    self.last_active = Instant::now();
+                    self.last_read = self.stopwatch.at(self.last_active);
                     if let Some(watch) = &mut self.watch
                         && let Err(closed) = watch.received(self.input.unread())
                     {
@@ -294,6 +313,16 @@ impl Connection {
                 Err(e) => return Poll::Ready(Closed::Io(e)),
             }
         }
+    }
+
+    /// Ends the connection if its incomplete request keeps memory from others.
+    fn poll_pace(&mut self) -> Poll<Closed> {
+        match self.input.check_pace() {
+            Err(stalled) => return Poll::Ready(Closed::Stalled(stalled)),
+            Ok(Some(next)) if next < self.timer_at => self.set_timer(next),
+            Ok(_) => {}
+        }
+        Poll::Pending
     }
 
     /// For the connection of another node: waits until its predecessor has ended, and queues keep-alives.
@@ -306,7 +335,7 @@ impl Connection {
         };
         ready!(watch.poll_turn(cx))?;
         let is_receiving = !self.input.unread().is_empty()
-            && self.last_read.elapsed() < 2 * watch.keep_alive_interval();
+            && self.stopwatch.since(self.last_read) < 2 * watch.keep_alive_interval();
         let is_working = is_receiving || !self.answers.is_empty() || self.muted_until.is_some();
         if watch.poll_keep_alive(cx, is_working) && self.outbox.is_empty() {
             let Ok(()) = self.outbox.frame(|_| Ok::<(), Infallible>(()));
@@ -326,7 +355,8 @@ impl Connection {
                     Poll::Ready(answer) => {
                         let (outbox, Answered { error_code, mute }) =
                             answer.map_err(Closed::Refused)?;
-                        front.measured.exchange.remote_ns = front.measured.lap(Instant::now());
+                        front.measured.exchange.remote_ns =
+                            front.measured.lap(self.stopwatch.now());
                         front.measured.exchange.response_bytes = outbox.len();
                         front.measured.exchange.error_code = error_code;
                         self.muted_until = later(self.muted_until, mute);
@@ -336,8 +366,9 @@ impl Connection {
                 },
             };
             self.outbox.append(outbox);
-            self.unsent
-                .extend(self.answers.pop_front().map(|answered| answered.measured));
+            if let Some(answered) = self.answers.pop_front() {
+                push_unsent(&mut self.unsent, answered.measured);
+            }
         }
         Ok(())
     }
@@ -351,7 +382,7 @@ impl Connection {
             if self
                 .unsent
                 .first()
-                .is_some_and(|it| it.since.elapsed() >= MAY_BE_EVICTED)
+                .is_some_and(|it| self.stopwatch.since(it.since) >= MAY_BE_EVICTED)
             {
                 disk::reload_evicted(parts);
             }
@@ -383,21 +414,21 @@ impl Connection {
     /// Counts the memory of responses that a client's socket has not taken.
     fn count_outbox(&mut self) -> Result<(), Closed> {
         if self.outbox.is_empty() || self.session.node().is_some() {
-            self.outbox_memory = Held::default();
+            (self.outbox_memory, self.socket_memory) = (Held::default(), None);
             return Ok(());
         }
         let memory = &self.session.broker.response_memory;
         if !memory.keep_unsent(&mut self.outbox_memory, self.outbox.memory()) {
             return Err(Closed::Unread);
         }
-        if self.outbox_memory.bytes() > 0 {
-            let now = Instant::now();
-            if memory.is_short() && now >= self.last_active + STOPPED_AFTER {
-                return Err(Closed::Unread);
-            }
-            if now + STOPPED_AFTER < self.timer_at {
-                self.set_timer(now + STOPPED_AFTER);
-            }
+        self.socket_memory
+            .get_or_insert_with(|| memory.for_full_socket());
+        let now = Instant::now();
+        if memory.is_short() && now >= self.last_active + STOPPED_AFTER {
+            return Err(Closed::Unread);
+        }
+        if now + STOPPED_AFTER < self.timer_at {
+            self.set_timer(now + STOPPED_AFTER);
         }
         Ok(())
     }
@@ -407,12 +438,13 @@ impl Connection {
         if self.unsent.is_empty() {
             return;
         }
-        let now = Instant::now();
+        let now = self.stopwatch.now();
         let apis = &self.session.broker.metrics.apis;
-        for mut measured in self.unsent.drain(..) {
+        for measured in &mut self.unsent {
             measured.exchange.send_ns = measured.lap(now);
             apis[measured.row].record(&measured.exchange);
         }
+        self.unsent.clear();
     }
 
     /// Whether no further request is handled: the broker stops, the client could not authenticate
@@ -468,22 +500,18 @@ impl Connection {
             }
             handled = true;
             self.session.traffic().add_request();
-            let mut aside = Outbox::default();
-            let in_turn = self.answers.is_empty();
+            // A response that is not in turn waits in an outbox of its own.
+            let mut aside = (!self.answers.is_empty()).then(Outbox::default);
             let request_bytes = frame.len();
             // A request starts when the previous one has been handled.
-            let begin = *started.get_or_insert_with(Instant::now);
-            let outbox = if in_turn {
-                &mut self.outbox
-            } else {
-                &mut aside
-            };
+            let begin = *started.get_or_insert_with(|| self.stopwatch.now());
+            let outbox = aside.as_mut().unwrap_or(&mut self.outbox);
             let before = outbox.len();
             let Dispatched {
                 row,
                 version,
                 handled: outcome,
-            } = dispatch(&self.session, frame, outbox).map_err(Closed::Refused)?;
+            } = dispatch(&self.session, frame, memory, outbox).map_err(Closed::Refused)?;
             let response_bytes = outbox.len() - before;
             if let Some(successor) = self.session.successor().cloned() {
                 self.session = successor;
@@ -501,7 +529,7 @@ impl Connection {
                 exchange,
                 since: self.last_read,
             };
-            let end = Instant::now();
+            let end = self.stopwatch.now();
             started = Some(end);
             measured.exchange.queue_ns = measured.lap(begin);
             measured.exchange.local_ns = measured.lap(end);
@@ -509,14 +537,13 @@ impl Connection {
                 Handled::Done(Answered { error_code, mute }) => {
                     measured.exchange.error_code = error_code;
                     self.muted_until = later(self.muted_until, mute);
-                    match in_turn {
-                        true => self.unsent.push(measured),
-                        false => {
+                    match aside {
+                        None => push_unsent(&mut self.unsent, measured),
+                        Some(aside) => {
                             self.held_up += aside.len();
                             self.answers.push_back(Queued {
                                 answer: Answer::Ready(aside),
                                 measured,
-                                _memory: None,
                             });
                         }
                     }
@@ -525,7 +552,6 @@ impl Connection {
                     self.answers.push_back(Queued {
                         answer: Answer::Waiting { future, alone },
                         measured,
-                        _memory: memory,
                     });
                 }
                 Handled::Close(reason) => return Err(Closed::Refused(reason)),

@@ -1,46 +1,44 @@
 //! Reads frames from a connection, with limits on size and time for an incomplete request.
 //!
-//! The length of a frame is not trusted further than the client has earned it, so that four bytes
-//! never make the broker allocate 100 MiB. Invariants, with `present` the received bytes of the
-//! incomplete frame:
-//! - `capacity ≤ max(64 KiB, 2 × present, 2 × the largest frame so far)`, and at most its length;
-//! - a frame larger than [`UNCOUNTED`] is read only after memory is reserved for it: all of it up
-//!   to [`LENT_AT_ONCE`] or twice the largest frame so far, then in steps that double the
-//!   reservation;
+//! Invariants:
+//! - a client's frame larger than [`UNCOUNTED`] gets its buffer only after all its memory is reserved. A new
+//!   connection must first send that many bytes of it, so that four bytes never take 100 MiB;
 //! - a buffer that stays larger than [`UNCOUNTED`] after its frame has memory reserved, too;
-//! - a frame arrives with [`LEAST_RATE`] on average over any [`PATIENCE`], or the connection is closed.
+//! - a frame arrives with [`LEAST_RATE`] on average over any [`PATIENCE`], or the connection is closed;
+//! - while others wait for its memory, it must arrive fast enough to be complete within [`LONGEST_TRANSFER`].
 
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::{BufMut, BytesMut};
-use tokio::sync::futures::OwnedNotified;
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::limits::{RequestMemory, Reserved, UNCOUNTED};
 use super::stream::Stream;
+use crate::api::reply::Pending;
+use crate::request_memory::{Claim, RequestMemory, Reserved, UNCOUNTED};
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_protocol::frame::{self, Front, InvalidFrame};
 
 /// First buffer of an active connection; large enough for everything except bulk produce.
 const SMALL_BUFFER: usize = UNCOUNTED;
-/// Allocated for a frame of any length at once.
+/// A larger frame gets a buffer that ends with it.
 const BELIEVED: usize = 4 * SMALL_BUFFER;
 /// A connection that sends large frames keeps a buffer of about their size, up to this limit.
 const LARGE_BUFFER: usize = 4 << 20;
 /// One read then takes the five requests that a producer with default settings has on their way.
 const SMALLEST_KEPT: usize = 128 << 10;
-/// Memory for requests that a frame gets before any of it has arrived. Ordinary frames need no
-/// more, and they need it at once: if all waiting frames had a part and needed more, none could
-/// continue.
-const LENT_AT_ONCE: usize = 1 << 20;
 /// How long a connection keeps that buffer after its last such frame.
 const KEEP_BUFFER: Duration = Duration::from_secs(1);
 /// Lowest average rate of an incomplete frame, in bytes per second.
 const LEAST_RATE: u128 = 1024;
-/// The time over which the rate is measured, and how long a frame that holds memory waits for more.
+/// The time over which that rate is measured.
 pub const PATIENCE: Duration = Duration::from_secs(30);
+/// Twice the time after which producers give a request up by default.
+const LONGEST_TRANSFER: Duration = Duration::from_secs(60);
+/// The time over which the pace of a frame with reserved memory is measured.
+const PACE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Why an incomplete frame is given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,14 +46,15 @@ pub enum Stalled {
     #[error("an incomplete request received only {brought} bytes in {millis} ms")]
     Peer { brought: usize, millis: u128 },
     #[error(
-        "no memory was available for the rest of a request of {size} bytes (queued.max.request.bytes)"
+        "a request of {size} bytes arrived too slowly while others waited for its memory (queued.max.request.bytes)"
     )]
     Memory { size: usize },
 }
 
 /// The permission to keep a large buffer.
 struct Kept {
-    memory: Reserved,
+    bytes: usize,
+    _memory: OwnedSemaphorePermit,
     until: Instant,
 }
 
@@ -66,7 +65,8 @@ pub struct Input {
     partial: usize,
     /// Memory reserved for that frame.
     reserved: Option<Reserved>,
-    memory_returned: Option<Pin<Box<OwnedNotified>>>,
+    /// The wait for that memory.
+    queued: Option<Pending<Reserved>>,
     kept: Option<Kept>,
     /// Size of the largest complete frame of this connection.
     largest_frame: usize,
@@ -74,8 +74,8 @@ pub struct Input {
     patience: Duration,
     /// When the current measurement began, and how much had arrived then.
     waiting: Option<(Instant, usize)>,
-    /// Since when a frame that holds memory waits for more.
-    starving: Option<Instant>,
+    /// The same for the pace of a frame that holds memory. Here, the time counts while the broker does not read.
+    holding: Option<(Instant, usize)>,
 }
 
 impl Input {
@@ -87,12 +87,12 @@ impl Input {
             memory,
             partial: 0,
             reserved: None,
-            memory_returned: None,
+            queued: None,
             kept: None,
             largest_frame: 0,
             patience: PATIENCE.min(idle_after),
             waiting: None,
-            starving: None,
+            holding: None,
         }
     }
 
@@ -113,7 +113,7 @@ impl Input {
     ) -> Result<Option<(bytes::Bytes, Option<Reserved>)>, InvalidFrame> {
         match frame::take(&mut self.buffer, limit)? {
             Front::Frame(frame) => {
-                (self.partial, self.waiting) = (0, None);
+                (self.partial, self.waiting, self.holding) = (0, None, None);
                 if frame.len() > UNCOUNTED {
                     self.keep_or_free(frame.len());
                     self.largest_frame = self.largest_frame.max(frame.len());
@@ -128,14 +128,17 @@ impl Input {
         }
     }
 
-    /// Reads more bytes; 0 means that the client has closed its side.
+    /// Reads more bytes; 0 means that the client has closed its side. The requests of a node need no memory of
+    /// the clients, because those wait for them.
     pub fn poll_read(
         &mut self,
         stream: &mut Stream,
+        is_node: bool,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<usize>> {
         loop {
-            if self.partial > UNCOUNTED {
+            let is_believed = is_node || self.is_proven() || self.buffer.len() >= UNCOUNTED;
+            if self.partial > UNCOUNTED && is_believed && !is_node {
                 ready!(self.poll_reserve(cx));
             }
             if stream.poll_read_ready(cx)?.is_pending() {
@@ -146,20 +149,17 @@ impl Input {
             }
             // A large frame is read exactly to its end, so that the next one starts an empty buffer
             // and is not moved.
-            let rest = self.partial.saturating_sub(self.buffer.len());
-            let read = if self.partial > BELIEVED {
-                let more = self.believed(BELIEVED).saturating_sub(self.buffer.len());
-                if more >= rest && self.partial <= LARGE_BUFFER {
-                    self.reserve_exactly(more);
-                } else {
-                    self.buffer.reserve(more);
-                }
+            let size = if is_believed {
+                self.partial
+            } else {
+                self.partial.min(UNCOUNTED)
+            };
+            let rest = size.saturating_sub(self.buffer.len());
+            let read = if size > BELIEVED {
+                self.reserve_exactly(rest);
                 stream.poll_read(cx, &mut (&mut self.buffer).limit(rest))
             } else {
-                let room = self
-                    .kept
-                    .as_ref()
-                    .map_or(SMALL_BUFFER, |it| it.memory.bytes());
+                let room = self.kept.as_ref().map_or(SMALL_BUFFER, |it| it.bytes);
                 if self.buffer.is_empty() {
                     let _ = self.buffer.try_reclaim(room);
                 }
@@ -178,45 +178,76 @@ impl Input {
         }
     }
 
-    /// How large the buffer of the incomplete frame may become for now.
-    fn believed(&self, at_once: usize) -> usize {
-        self.partial.min(
-            at_once
-                .max(2 * self.buffer.len())
-                .max(2 * self.largest_frame),
-        )
+    fn is_proven(&self) -> bool {
+        self.partial <= 2 * self.largest_frame
     }
 
     /// Waits until memory is reserved for the incomplete frame.
     fn poll_reserve(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let held = self.reserved.as_ref().map_or(0, Reserved::bytes);
-        if held >= self.partial || (held > 0 && self.buffer.len() < held) {
+        let mut bytes = self.partial;
+        if has_bug(Bug::PartialReservation) && self.buffer.len() < bytes / 2 {
+            bytes /= 2;
+        }
+        if self.reserved.as_ref().is_some_and(|it| it.bytes() >= bytes) {
             return Poll::Ready(());
         }
-        let wanted = self.believed(LENT_AT_ONCE) - held;
-        loop {
-            let waiting = self.memory_returned.take();
-            // The notification is created before the check, so that memory returned in between is
-            // not missed.
-            let mut returned = waiting.unwrap_or_else(|| Box::pin(self.memory.returned()));
-            let _ = returned.as_mut().enable();
-            if let Some(more) = self.memory.reserve(wanted) {
-                self.reserved = Some(match self.reserved.take() {
-                    Some(held) => held.and(more),
-                    None => more,
-                });
-                self.starving = None;
-                return Poll::Ready(());
-            }
-            if returned.as_mut().poll(cx).is_pending() {
-                self.memory_returned = Some(returned);
-                self.waiting = None;
-                if held > 0 && self.starving.is_none() {
-                    self.starving = Some(Instant::now());
-                }
-                return Poll::Pending;
-            }
+        debug_assert!(
+            self.reserved.is_none() || has_bug(Bug::PartialReservation),
+            "a holder of memory never waits for more"
+        );
+        let claim = Claim {
+            bytes,
+            is_proven: self.is_proven(),
+        };
+        if self.queued.is_none()
+            && let Some(reserved) = self.memory.try_reserve(claim)
+        {
+            self.reserved = Some(reserved);
+            return Poll::Ready(());
         }
+        (self.waiting, self.holding) = (None, None);
+        let queued = self
+            .queued
+            .get_or_insert_with(|| Box::pin(self.memory.clone().reserve(claim)));
+        self.reserved = Some(ready!(queued.as_mut().poll(cx)));
+        self.queued = None;
+        Poll::Ready(())
+    }
+
+    /// Called when the connection ends. Its goodbye may take a while.
+    pub fn release_frame(&mut self) {
+        (self.buffer, self.reserved, self.queued) = (BytesMut::new(), None, None);
+    }
+
+    /// Called when the connection cannot handle its next request yet. It would keep the memory that it gets
+    /// from others.
+    pub fn leave_queue(&mut self) {
+        self.queued = None;
+    }
+
+    /// Called when the connection stops reading. Fails if its frame keeps memory from others, and does not
+    /// arrive. Otherwise returns when to call it again.
+    pub fn check_pace(&mut self) -> Result<Option<Instant>, Stalled> {
+        if self.reserved.is_none() || self.queued.is_some() {
+            return Ok(None);
+        }
+        self.check_pace_at(Instant::now()).map(Some)
+    }
+
+    fn check_pace_at(&mut self, now: Instant) -> Result<Instant, Stalled> {
+        let (since, present) = *self.holding.get_or_insert((now, self.buffer.len()));
+        let span = now - since;
+        if span < PACE_INTERVAL {
+            return Ok(since + PACE_INTERVAL);
+        }
+        let due = self.partial as u128 * span.as_millis() / LONGEST_TRANSFER.as_millis();
+        let is_slow = ((self.buffer.len() - present) as u128) < due;
+        // After a much longer time, this process was paused, and the client could not send.
+        if is_slow && span < 2 * PACE_INTERVAL && self.memory.is_contended(self.partial) {
+            return Err(Stalled::Memory { size: self.partial });
+        }
+        self.holding = Some((now, self.buffer.len()));
+        Ok(now + PACE_INTERVAL)
     }
 
     /// Called while the broker itself does not read, so that this time does not count against the
@@ -248,15 +279,19 @@ impl Input {
     fn keep_or_free(&mut self, frame: usize) {
         let size = (frame + SMALL_BUFFER / 4).max(SMALLEST_KEPT);
         let until = Instant::now() + KEEP_BUFFER;
-        if let Some(kept) = self.kept.as_mut().filter(|it| it.memory.bytes() >= size) {
-            if size >= kept.memory.bytes() / 4 {
+        if let Some(kept) = self.kept.as_mut().filter(|it| it.bytes >= size) {
+            if size >= kept.bytes / 4 {
                 kept.until = until;
             }
             return;
         }
         self.kept = None;
         if size <= LARGE_BUFFER {
-            self.kept = self.memory.keep(size).map(|memory| Kept { memory, until });
+            self.kept = self.memory.keep_buffer(size).map(|memory| Kept {
+                bytes: size,
+                _memory: memory,
+                until,
+            });
         }
         if self.kept.is_none() {
             self.shrink();
@@ -278,24 +313,12 @@ impl Input {
 
     /// When to call [`Self::stalled`]; `None` while no frame is incomplete.
     pub fn stalls_at(&self) -> Option<Instant> {
-        let since = self
-            .waiting
-            .map(|(since, _)| since)
-            .into_iter()
-            .chain(self.starving)
-            .min();
-        since.map(|since| since + self.patience)
+        self.waiting.map(|(since, _)| since + self.patience)
     }
 
     /// Whether to give up the incomplete frame. If it arrived fast enough, a new measurement
     /// begins.
     pub fn stalled(&mut self, now: Instant) -> Option<Stalled> {
-        if self
-            .starving
-            .is_some_and(|since| now >= since + self.patience)
-        {
-            return Some(Stalled::Memory { size: self.partial });
-        }
         let (since, present) = self
             .waiting
             .filter(|(since, _)| now >= *since + self.patience)?;
@@ -330,6 +353,31 @@ mod tests {
             .sum()
     }
 
+    #[tokio::test]
+    async fn slow_frame_is_given_up_only_while_others_wait_for_its_memory() {
+        let memory = RequestMemory::new(64 << 20);
+        let claim = Claim {
+            bytes: 30 << 20,
+            is_proven: true,
+        };
+        let mut input = Input::new(memory.clone(), PATIENCE);
+        (input.partial, input.reserved) = (claim.bytes, memory.try_reserve(claim));
+        let began = Instant::now();
+        let mut after = |intervals: u32, brought: usize| {
+            input.buffer.put_bytes(0, brought);
+            input.check_pace_at(began + intervals * PACE_INTERVAL).err()
+        };
+        assert_eq!((after(0, 0), after(1, 10)), (None, None));
+        let mut other = Box::pin(memory.reserve(claim));
+        assert!(futures_util::poll!(&mut other).is_pending());
+        assert_eq!(after(2, 1 << 20), None);
+        assert_eq!(after(5, 0), None, "the node itself was paused");
+        assert_eq!(
+            after(6, 500_000),
+            Some(Stalled::Memory { size: claim.bytes })
+        );
+    }
+
     #[test]
     fn kept_buffers_fit_into_the_memory_and_small_requests_do_not_keep_them() {
         let memory = RequestMemory::new(4 << 20);
@@ -337,7 +385,7 @@ mod tests {
             .map(|_| Input::new(memory.clone(), PATIENCE))
             .collect();
         inputs.iter_mut().for_each(|it| receive(it, 1 << 20));
-        assert_eq!(large_buffers(&mut inputs), 4);
+        assert_eq!(large_buffers(&mut inputs), 3);
         assert_eq!(
             memory.free(),
             memory.limit(),

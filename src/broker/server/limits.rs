@@ -1,28 +1,21 @@
-//! Limits that all connections share: their number, and the memory of their requests.
+//! The limits on the number of connections.
 //!
 //! Invariants: a new connection needs room below `max.connections`, below `max.connections.per.ip`
 //! for its address, and below the limit on open files after the logs and the other nodes have their
-//! share. Both settings follow the current configuration ([`follow`](super::listener::follow)). Frames larger
-//! than [`UNCOUNTED`] in memory exceed `queued.max.request.bytes` by at most one frame.
+//! share. Both settings follow the current configuration ([`follow`](super::listener::follow)).
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::sync::futures::OwnedNotified;
 use tracing::warn;
 
 use klamm_base::bind::addresses;
 use klamm_base::config::def::network::NetworkConfig;
-use klamm_base::memory::Share;
-
-/// Frames up to this size are not counted. They fit into the buffer that every active connection
-/// has.
-pub const UNCOUNTED: usize = 16 * 1024;
 
 /// File descriptors for everything except sockets and logs: locks, metadata, event queues, small
 /// files that are replaced.
@@ -221,111 +214,6 @@ impl Drop for Admission {
     }
 }
 
-/// Memory for request frames. When it is used up, connections stop reading until memory is
-/// returned.
-#[derive(Debug)]
-pub struct RequestMemory {
-    limit: i64,
-    free: AtomicI64,
-    returned: Arc<Notify>,
-    /// For the buffers that connections keep between requests. They never make a request wait.
-    kept: Option<Arc<Self>>,
-}
-
-/// Memory reserved for one frame; returned on drop.
-#[derive(Debug)]
-pub struct Reserved {
-    memory: Arc<RequestMemory>,
-    bytes: i64,
-}
-
-impl RequestMemory {
-    pub fn new(limit: u64) -> Arc<Self> {
-        Self::with_kept(
-            limit,
-            Some(Self::with_kept(Share::KeptBuffers.bytes().min(limit), None)),
-        )
-    }
-
-    fn with_kept(limit: u64, kept: Option<Arc<Self>>) -> Arc<Self> {
-        let limit = limit.min(i64::MAX as u64) as i64;
-        Arc::new(Self {
-            limit,
-            free: AtomicI64::new(limit),
-            returned: Arc::default(),
-            kept,
-        })
-    }
-
-    /// Reserves the memory of a frame if any memory is free, so that a frame larger than the rest
-    /// can still proceed. Kafka's `SimpleMemoryPool` does the same.
-    pub fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reserved> {
-        let bytes = bytes as i64;
-        let mut free = self.free.load(Ordering::Relaxed);
-        loop {
-            if free <= 0 {
-                return None;
-            }
-            match self.free.compare_exchange_weak(
-                free,
-                free - bytes,
-                Ordering::AcqRel,
-                Ordering::Relaxed,
-            ) {
-                Ok(_) => {
-                    return Some(Reserved {
-                        memory: self.clone(),
-                        bytes,
-                    });
-                }
-                Err(now) => free = now,
-            }
-        }
-    }
-
-    /// Reserves the memory of a buffer that stays with its connection.
-    pub(super) fn keep(&self, bytes: usize) -> Option<Reserved> {
-        self.kept.as_ref()?.reserve(bytes)
-    }
-
-    /// Resolves after memory was returned. Create it before calling [`RequestMemory::reserve`], so
-    /// that no release is missed.
-    pub fn returned(&self) -> OwnedNotified {
-        self.returned.clone().notified_owned()
-    }
-
-    /// Total bytes.
-    pub fn limit(&self) -> i64 {
-        self.limit
-    }
-
-    /// Free bytes; can be negative by at most one frame.
-    pub fn free(&self) -> i64 {
-        self.free.load(Ordering::Relaxed)
-    }
-}
-
-impl Reserved {
-    pub fn bytes(&self) -> usize {
-        self.bytes as usize
-    }
-
-    /// Combines two reservations.
-    pub fn and(mut self, mut other: Reserved) -> Self {
-        self.bytes += std::mem::take(&mut other.bytes);
-        self
-    }
-}
-
-impl Drop for Reserved {
-    fn drop(&mut self) {
-        let before = self.memory.free.fetch_add(self.bytes, Ordering::AcqRel);
-        if before <= 0 {
-            self.memory.returned.notify_waiters();
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -432,18 +320,5 @@ mod tests {
             Bounds::of(&network),
             bounds(7, all, &[("127.0.0.1", 3), ("::1", 3), ("10.0.0.9", 0)])
         );
-    }
-
-    #[test]
-    fn reserve_succeeds_until_memory_is_used_up() {
-        let memory = RequestMemory::new(100);
-        let first = memory.reserve(60).unwrap();
-        let second = memory.reserve(1000).unwrap();
-        assert!(memory.reserve(1).is_none());
-        drop(first);
-        assert!(memory.reserve(1).is_none());
-        drop(second);
-        assert_eq!(memory.free(), 100);
-        assert!(memory.reserve(1).is_some());
     }
 }

@@ -33,6 +33,7 @@ use klamm_base::config::def::network::NetworkConfig;
 use klamm_base::config::listeners::Listener as ListenerAddress;
 use klamm_base::metrics::http::Part;
 use klamm_base::metrics::{Ended, ListenerMetrics};
+use klamm_base::system::system;
 use klamm_base::tasks::{blocking, catching, spawn_isolated};
 use klamm_network::security::tls::{ServerTls, binding};
 use klamm_protocol::peer::Purpose;
@@ -74,12 +75,11 @@ impl Bound {
     ) -> Result<Self, BindError> {
         // Accepted connections inherit the buffer sizes. The receive buffer limits the TCP window,
         // so it must be set before a client connects.
-        let buffer = |bytes: i32| usize::try_from(bytes).ok();
         let sockets = bind(listener.host.as_deref(), listener.port, |socket| {
-            if let Some(bytes) = buffer(config.socket_send_buffer_bytes) {
+            if let Ok(bytes) = usize::try_from(config.socket_send_buffer_bytes) {
                 socket.set_send_buffer_size(bytes)?;
             }
-            if let Some(bytes) = buffer(config.socket_receive_buffer_bytes) {
+            if let Some(bytes) = config.receive_buffer() {
                 socket.set_recv_buffer_size(bytes)?;
             }
             Ok(())
@@ -253,6 +253,8 @@ impl Listener {
         let _ = stream.set_nodelay(true);
         // Detects dead clients while a response is pending.
         let _ = SockRef::from(&stream).set_keepalive(true);
+        let unsent = shared.broker.response_memory.unsent_in_socket();
+        system().limit_unsent(&SockRef::from(&stream), unsent);
         let session = Session::new(shared.broker.clone(), self.name.clone(), peer, local);
         let listed = shared.open.add(session.clone());
         let broker = shared.broker.clone();

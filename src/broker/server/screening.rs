@@ -154,7 +154,7 @@ async fn handshake(
             return Err(Closed::TooMany);
         }
         let mut outbox = Outbox::default();
-        let dispatched = dispatch(session, request, &mut outbox).map_err(Closed::Refused)?;
+        let dispatched = dispatch(session, request, None, &mut outbox).map_err(Closed::Refused)?;
         match dispatched.handled {
             Handled::Done(_) => {}
             Handled::Waiting { future, .. } => outbox = future.await.map_err(Closed::Refused)?.0,

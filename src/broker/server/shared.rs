@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::connections::Connections;
-use super::limits::{ConnectionLimits, RequestMemory};
+use super::limits::ConnectionLimits;
 use super::lobby::Lobby;
 use crate::Broker;
 
@@ -18,7 +18,6 @@ pub struct Shared {
     /// The name of the listener that other nodes use.
     pub node_listener: Arc<str>,
     pub lobby: Arc<Lobby>,
-    pub memory: Arc<RequestMemory>,
     /// `socket.request.max.bytes`.
     pub frame_limit: usize,
     /// `connections.max.idle.ms`.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::BufMut;
 use smallvec::SmallVec;
+use socket2::SockRef;
 use tokio::io::{AsyncBufRead, AsyncWrite, AsyncWriteExt, BufReader, DuplexStream};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -104,6 +105,9 @@ impl Stream {
         limit: usize,
     ) -> Poll<io::Result<usize>> {
         match self {
+            Self::Plain(socket) if parts.iter().map(|it| it.len()).sum::<usize>() <= limit => {
+                Pin::new(socket).poll_write_vectored(cx, parts)
+            }
             Self::Plain(socket) => {
                 Pin::new(socket).poll_write_vectored(cx, &beginning(parts, limit))
             }
@@ -123,6 +127,16 @@ impl Stream {
             Self::Plain(_) | Self::Pipe(_) => Poll::Ready(Ok(())),
             Self::Tls(tls) => Pin::new(tls).poll_flush(cx),
         }
+    }
+
+    /// Lets the close free the unsent bytes. Otherwise the kernel keeps them for minutes.
+    pub fn discard_unsent(&self) {
+        let socket = match self {
+            Self::Plain(socket) => socket,
+            Self::Tls(tls) => tls.get_ref().0,
+            Self::Pipe(_) => return,
+        };
+        let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
     }
 
     /// Tells the client that the connection ends. Without this, TLS libraries report an error.

@@ -58,8 +58,10 @@ struct Drained {
     /// False for a dry run.
     drained: bool,
     moved_leads: usize,
-    /// Partitions that no other node can lead.
+    /// Partitions that no other node can lead now.
     remaining_leads: Vec<String>,
+    /// How many of them pass on as soon as a follower has caught up.
+    waiting_leads: usize,
     /// The user may not describe some topics. Their partitions are missing above.
     hides_topics: bool,
 }
@@ -100,6 +102,7 @@ impl Drain {
             node,
             drained: !self.dry_run,
             moved_leads: led.len().saturating_sub(remaining.len()),
+            waiting_leads: remaining.iter().filter(|it| has_successor(&it.1)).count(),
             remaining_leads: remaining.into_iter().map(|(name, _)| name).collect(),
             hides_topics,
         };
@@ -118,9 +121,15 @@ impl Drained {
         };
         if !self.remaining_leads.is_empty() {
             text += &format!(
-                "It keeps {} that no other node can take, such as {}.\n",
+                "It keeps {} that no other node can take now, such as {}.\n",
                 plural(self.remaining_leads.len() as i64, "lead"),
                 list(self.remaining_leads.iter().take(NAMED))
+            );
+        }
+        if self.waiting_leads > 0 {
+            text += &format!(
+                "It passes on {} of them when a follower has caught up. 'klamm cluster status' shows what it still leads.\n",
+                self.waiting_leads
             );
         }
         if self.hides_topics {

@@ -119,6 +119,18 @@ impl Replicated {
 }
 
 impl Facts {
+    /// Whether a partition that this node leads has much more than each of its in-sync followers.
+    pub fn is_ahead_of_followers(&self, id: BrokerId) -> bool {
+        const MUCH: i64 = 4 << 20;
+        let mut led = self.partitions.iter().filter(|it| it.leader == Some(id));
+        led.any(|partition| {
+            let size = |id: &BrokerId| self.nodes.get(id)?.sizes.as_ref()?.get(&partition.name);
+            let followers = partition.isr.iter().filter(|it| **it != id);
+            let sizes = size(&id).zip(followers.filter_map(size).max());
+            sizes.is_some_and(|(own, best)| own - best > MUCH)
+        })
+    }
+
     pub async fn collect(client: &Client) -> Result<Self, ClientError> {
         let mut metadata = client.metadata(Topics::All, false).await?;
         let registered = client.registered_nodes().await?;

@@ -15,7 +15,7 @@ use crate::words::{list, named_nodes, plural, size};
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
-use klamm_protocol::node_state::UNCLEAN_ELECTION;
+use klamm_protocol::node_state::{NO_SUCCESSOR, UNCLEAN_ELECTION};
 
 pub const RECOVER: &str =
     "If the majority is lost for good, `klamm cluster recover` continues from a node that remains";
@@ -220,11 +220,14 @@ fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
     let node = &facts.nodes[&id];
     let hosted = || facts.partitions.iter().filter(|p| p.replicas.contains(&id));
     let out_of_sync = hosted().filter(|p| !p.isr.contains(&id));
-    let stops_with_it = if node.fenced {
+    let mut stops_with_it = if node.fenced {
         Vec::new()
     } else {
         stops_without(facts, &[id])
     };
+    if node.concerns.iter().any(|it| *it.kind == *NO_SUCCESSOR) {
+        stops_with_it.push("no follower catches up with some partitions that it leads, so it cannot hand them over".into());
+    }
     let role = match &facts.quorum {
         Some(quorum) if quorum.leader == id => "controller",
         Some(quorum) if quorum.voters.contains(&id) => "voter",

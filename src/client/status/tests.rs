@@ -455,3 +455,23 @@ fn node_with_a_closed_port_is_not_to_be_started() {
     facts.nodes.get_mut(&1).unwrap().concerns = vec![closed];
     assert_eq!(judge(&facts).next_step.unwrap(), "follow the advice above");
 }
+
+#[test]
+fn node_whose_followers_do_not_catch_up_may_not_stop() {
+    let mut facts = facts("1 2 3", &["123/123/2"]);
+    facts.nodes.get_mut(&1).unwrap().concerns = vec![concern("no-successor", false)];
+    assert_eq!(stoppable(&judge(&facts)), [2, 3]);
+}
+
+#[test]
+fn leader_is_ahead_only_if_all_its_followers_lack_much() {
+    let is_ahead = |sizes: [i64; 3]| {
+        let mut facts = facts("1 2 3", &["123/123/2"]);
+        for (node, size) in facts.nodes.values_mut().zip(sizes) {
+            node.sizes = Some([(TopicPartition::new("t", 0), size << 20)].into());
+        }
+        facts.is_ahead_of_followers(1)
+    };
+    assert!(is_ahead([30, 2, 3]));
+    assert!(!is_ahead([30, 2, 29]));
+}

@@ -9,11 +9,11 @@ use crate::words::{list, plural};
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
-use klamm_protocol::node_state::{DOWNLOADING, RESTORING_TOPIC, SLOW_LOOKUPS};
+use klamm_protocol::node_state::{DOWNLOADING, NO_SUCCESSOR, RESTORING_TOPIC, SLOW_LOOKUPS};
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Warning {
-    /// `low_min_isr`, `cordoned`, `leaving`, `slow_lookups`, `restoring_topic` or `downloading`.
+    /// `low_min_isr`, `cordoned`, `leaving`, `slow_lookups`, `restoring_topic`, `downloading` or `no_successor`.
     pub kind: &'static str,
     pub message: String,
     pub advice: String,
@@ -39,6 +39,7 @@ pub(super) fn warning_kind(concern: &str) -> Option<&'static str> {
         SLOW_LOOKUPS => Some("slow_lookups"),
         RESTORING_TOPIC => Some("restoring_topic"),
         DOWNLOADING => Some("downloading"),
+        NO_SUCCESSOR => Some("no_successor"),
         _ => None,
     }
 }

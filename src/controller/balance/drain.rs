@@ -44,10 +44,15 @@ impl Controller {
             return Ok(records);
         }
         for topic in draft.topics().iter_by_id() {
-            let own = topic
-                .iter()
-                .filter(|(_, p)| nodes.contains(&p.preferred_leader()));
-            records.extend(own.filter_map(|(index, _)| self.elect_preferred(&draft, topic, index)));
+            for (index, partition) in topic.iter() {
+                if nodes.contains(&partition.leader) && !partition.successors().is_empty() {
+                    // A hand-over that only the drain has asked for ends here.
+                    let (scope, active) = (self.scope(&draft, topic), |id| draft.is_active(id));
+                    records.extend(scope.change(index, partition, active, |builder| builder));
+                } else if nodes.contains(&partition.preferred_leader()) {
+                    records.extend(self.elect_preferred(&draft, topic, index));
+                }
+            }
         }
         Ok(records)
     }

@@ -196,6 +196,14 @@ impl BrokerHeartbeatManager {
         }
     }
 
+    /// Lets a controlled shutdown wait until every active broker has read the metadata up to `offset`, too.
+    pub fn postpone_shutdown(&mut self, id: BrokerId, offset: Offset) {
+        let session = self.sessions.get_mut(&id);
+        if let Some(awaited) = session.and_then(|it| it.controlled_shutdown_offset.as_mut()) {
+            *awaited = offset.max(*awaited);
+        }
+    }
+
     /// The earliest time at which a session can expire.
     pub fn next_check(&self) -> Option<Mono> {
         let (_, session) = self.oldest()?;
@@ -271,6 +279,7 @@ impl BrokerHeartbeatManager {
                 (false, true) => (Unfenced, ShutdownNow),
                 (false, false) => (Unfenced, Unfenced),
             },
+            (false, Some(_)) if wish.fence && wish.shut_down => (ControlledShutdown, ShutdownNow),
             (false, Some(_)) if leads() => (ControlledShutdown, ControlledShutdown),
             (false, Some(offset)) if offset <= self.lowest_active_offset() => {
                 (ControlledShutdown, ShutdownNow)

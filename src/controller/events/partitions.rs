@@ -20,8 +20,11 @@ enum What {
     ReplicasSet,
     Expanded(BrokerId),
     MoveEnded,
+    /// The leader changes later, in a decision that has no client.
+    HandOver,
     LeaderMoved,
     LeaderDrained,
+    LeaderPreferred,
     Unclean,
     Elected,
     Leaderless,
@@ -77,16 +80,29 @@ impl PartitionEvents {
             None => {}
         }
         if new.leader != old.leader {
+            // A leader that has failed or stops leaves the ISR.
+            let is_handed_over =
+                old.successors().contains(&new.leader) && new.isr.contains(&old.leader);
             let what = match (new.has_leader(), change.recovering, moved) {
                 (false, _, _) => What::Leaderless,
                 (_, Some(true), _) => What::Unclean,
                 (_, _, Some(What::MoveEnded)) => What::LeaderMoved,
+                _ if is_handed_over && old.removing().contains(&old.leader) => What::LeaderMoved,
                 _ if image.balance().is_drained(old.leader) && new.isr.contains(&old.leader) => {
                     What::LeaderDrained
                 }
+                _ if is_handed_over => What::LeaderPreferred,
                 _ => What::Elected,
             };
             note(what, &[old.leader], &[new.leader]);
+        }
+        // The other hand-overs have their events: a stop, a drain or a move.
+        let is_requested = new.successors() == [new.preferred_leader()]
+            && image.is_active(new.leader)
+            && !image.balance().is_drained(new.leader)
+            && !new.is_reassigning();
+        if is_requested && old.successors().is_empty() {
+            note(What::HandOver, &[new.leader], new.successors());
         }
         let has_left = |id: &&BrokerId| !new.isr.contains(id) && new.replicas.contains(id);
         for id in old.isr.iter().filter(has_left) {
@@ -161,6 +177,10 @@ fn sentence(what: What, affected: &Affected, because: &str) -> (Kind, String) {
             Kind::MoveEnded,
             format!("The move of replicas{from}{to} ended, because the new replicas are in sync"),
         ),
+        What::HandOver => (
+            Kind::HandOverBegun,
+            format!("A hand-over{from}{to} began{because}"),
+        ),
         What::LeaderMoved => (
             Kind::LeaderElected,
             format!("The leader changed{from}{to}, because the replica of the leader has moved"),
@@ -168,6 +188,10 @@ fn sentence(what: What, affected: &Affected, because: &str) -> (Kind, String) {
         What::LeaderDrained => (
             Kind::LeaderElected,
             format!("The leader changed{from}{to}, because the previous leader is drained"),
+        ),
+        What::LeaderPreferred => (
+            Kind::LeaderElected,
+            format!("The leader changed{from}{to}, because the preferred replica has caught up"),
         ),
         What::Elected => (
             Kind::LeaderElected,

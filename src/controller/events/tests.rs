@@ -55,6 +55,11 @@ fn events<T>(
     events_if(true, world, decide)
 }
 
+fn hand_over(world: &mut World, successor: i32) -> Vec<String> {
+    let request = world.proposal("t", 0, successor);
+    events(world, |c, image| c.alter_partition(image, &request, 3))
+}
+
 /// The leader of `t-0` asks for these in-sync replicas.
 fn set_isr(world: &mut World, isr: &[i32]) -> Vec<String> {
     let topic = world.image.topic("t").unwrap().clone();
@@ -140,6 +145,8 @@ fn followers_and_moves_are_reported_with_their_nodes() {
         reassign(&mut world, None),
         reassign(&mut world, Some(&[3, 2])),
         set_isr(&mut world, &[1, 2, 3]),
+        hand_over(&mut world, 3),
+        set_isr(&mut world, &[1, 2, 3]),
         reassign(&mut world, Some(&[3])),
         set_isr(&mut world, &[3, 2]),
     ];
@@ -151,8 +158,9 @@ fn followers_and_moves_are_reported_with_their_nodes() {
             "[t-0] Replicas began to move from node 1 to node 3, because of a test.",
             "[t-0] The move of replicas from node 1 to node 3 was cancelled, because of a test.",
             "[t-0] Replicas began to move from node 1 to node 3, because of a test.",
-            "[t-0] The move of replicas from node 1 to node 3 ended, because the new replicas are in sync.",
+            "[t-0] Node 3 joined the in-sync replicas, because it has caught up with the leader.",
             "[t-0] The leader changed from node 1 to node 3, because the replica of the leader has moved.",
+            "[t-0] The move of replicas from node 1 to node 3 ended, because the new replicas are in sync.",
             "[t-0] The removal of replicas from node 2 began, because of a test.",
             "[t-0] Replicas were removed from node 2, because the others have the records on disk.",
         ]

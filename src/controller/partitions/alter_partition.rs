@@ -8,6 +8,8 @@
 //! A leader that stays in a reassignment sends a request only with all committed records on its disk.
 //! So its request may complete the reassignment, even without a change of the ISR.
 //!
+//! With the tagged field [`SUCCESSOR`], the leader also hands over.
+//!
 //! From level 1 of `klamm.version` on, a partition with the tagged field [`DELETED_BEFORE`] reports a
 //! deletion of records instead, and its ISR is ignored. With [`SOURCE_START`], the source of a mirror has
 //! deleted them.
@@ -29,7 +31,7 @@ use klamm_base::metadata::{
     MetadataImage, MetadataRecord, PartitionChange, PartitionRegistration, Replicas,
 };
 use klamm_protocol::links::SOURCE_START;
-use klamm_protocol::repair::{DELETED_BEFORE, tagged_offset};
+use klamm_protocol::repair::{DELETED_BEFORE, SUCCESSOR, tagged_offset};
 
 /// Values of `LeaderRecoveryState` in requests and responses.
 const RECOVERED: i8 = 0;
@@ -49,10 +51,15 @@ impl Controller {
                 AlterPartitionResponse::default().with_error_code(error.code.code()),
             );
         }
-        // A leader has only these reasons to remove a follower.
-        self.because(format!(
-            "it copied nothing from its leader, node {sender}, or did not catch up within replica.lag.time.max.ms"
-        ));
+        let is_stopping = !draft.is_active(sender);
+        self.because(if is_stopping {
+            format!("node {sender} is shutting down")
+        } else {
+            // A leader has only these reasons to remove a follower.
+            format!(
+                "it copied nothing from its leader, node {sender}, or did not catch up within replica.lag.time.max.ms"
+            )
+        });
         let mut records = Vec::new();
         let mut topics = Vec::new();
         for asked in &request.topics {
@@ -80,6 +87,10 @@ impl Controller {
                     .with_topic_id(asked.topic_id)
                     .with_partitions(partitions),
             );
+        }
+        if is_stopping && !records.is_empty() {
+            // The other brokers must know the new leaders before this one stops.
+            self.heartbeats.postpone_shutdown(sender, draft.offset());
         }
         Decision::divisible(
             records,
@@ -156,11 +167,13 @@ fn alter(
     }
     let isr: Replicas = members.iter().map(|m| m.broker_id.0).collect();
     let active = |id| scope.draft.is_active(id);
+    let successor = tagged_offset(&data.unknown_tagged_fields, SUCCESSOR);
     let change = scope.change(data.partition_index, partition, active, |b| {
         let stays = !partition.removing().contains(&sender);
         let b = if stays { b.awaiting_flush(false) } else { b };
         b.election(scope.election())
             .isr(isr)
+            .caught_up(successor.and_then(|id| BrokerId::try_from(id).ok()))
             .recovering(data.leader_recovery_state == RECOVERING)
     });
     let Some(MetadataRecord::PartitionChange(change)) = change else {
@@ -169,8 +182,7 @@ fn alter(
     let merged = partition.merge(&change);
     records.push(MetadataRecord::PartitionChange(change));
     if merged.leader != sender {
-        // The change completed a reassignment that moved leadership to another broker. The records
-        // are written. The error makes the sender read newer metadata before it retries.
+        // The records are written. The error makes the sender read newer metadata before it retries.
         return Err(ErrorCode::NewLeaderElected);
     }
     Ok(merged)
@@ -217,9 +229,11 @@ fn check(
         _ => return Err(ErrorCode::InvalidRequest),
     }
     let is_eligible = |m: &BrokerState| {
-        draft
-            .broker(m.broker_id.0)
-            .is_some_and(|b| b.is_active() && (m.broker_epoch == -1 || m.broker_epoch == b.epoch))
+        draft.broker(m.broker_id.0).is_some_and(|broker| {
+            // A stopping leader stays in the ISR until it has handed over.
+            let is_member = broker.is_active() || (broker.id == sender && !broker.fenced);
+            is_member && (m.broker_epoch == -1 || m.broker_epoch == broker.epoch)
+        })
     };
     if !members.iter().all(is_eligible) {
         return Err(ErrorCode::IneligibleReplica);

@@ -133,6 +133,8 @@ impl Controller {
                 records.push(record);
                 Ok(())
             }
+            // The hand-over was requested before.
+            None if partition.successors().contains(&preferred) => Ok(()),
             None if election == Election::Preferred => Err(ApiError::new(
                 ErrorCode::PreferredLeaderNotAvailable,
                 "The preferred leader was not available.",
@@ -144,7 +146,7 @@ impl Controller {
         }
     }
 
-    /// Gives a partition that has a leader to its preferred one, if that replica can take it.
+    /// Asks the leader of a partition to hand over to the preferred one, if that replica can lead.
     pub(crate) fn elect_preferred(
         &self,
         draft: &MetadataImage,

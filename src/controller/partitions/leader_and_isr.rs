@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use uuid::Uuid;
 
 use super::fitness::Fitness;
-use super::partition_change::{Election, PartitionChangeBuilder};
+use super::partition_change::{Election, LeaderState, PartitionChangeBuilder};
 use crate::Controller;
 use klamm_base::config::replicas::MinIsr;
 use klamm_base::deliberate_bug::{Bug, has_bug};
@@ -25,6 +25,8 @@ use klamm_base::metadata::{
 pub(crate) struct Move {
     /// Leaves every ISR and leads no partition.
     pub remove: Option<BrokerId>,
+    /// Begins a controlled shutdown. Like `remove`, but it keeps its leads until it has handed them over.
+    pub stop: Option<BrokerId>,
     /// May lead, although the image still has it as fenced.
     pub add: Option<BrokerId>,
     /// Leaves every ISR and ELR: after an unclean shutdown, it may have lost unflushed records.
@@ -79,6 +81,23 @@ impl<'a> TopicScope<'a> {
                 .cannot_replicate(self.draft, partition, min_isr, id)
     }
 
+    pub fn leader_state(&self, partition: &PartitionRegistration) -> LeaderState {
+        // The leaders of earlier releases do not hand over.
+        if self.draft.klamm_version() < 4 || has_bug(Bug::EarlyHandOver) {
+            return LeaderState::Replaceable;
+        }
+        match self.draft.broker(partition.leader) {
+            Some(broker) if !broker.fenced && self.has_online_dir(partition, broker.id) => {
+                if broker.in_controlled_shutdown {
+                    LeaderState::Stopping
+                } else {
+                    LeaderState::Running
+                }
+            }
+            _ => LeaderState::Replaceable,
+        }
+    }
+
     /// The election for changes that keep the leader if possible.
     pub fn election(&self) -> Election {
         match self.unclean_leader_election {
@@ -115,6 +134,7 @@ impl<'a> TopicScope<'a> {
             }
         }
         let builder = builder.drained(&avoided);
+        let builder = builder.leader_state(self.leader_state(partition));
         let builder = builder.follower_reads(self.has_follower_reads);
         // The leaders of earlier releases do not confirm a flush.
         let builder = builder.awaiting_flush(self.draft.klamm_version() >= 2);
@@ -166,24 +186,27 @@ impl Controller {
     ) {
         let Move {
             remove,
+            stop,
             add,
             unclean,
         } = moved;
-        let active = |id: BrokerId| {
-            Some(id) != remove && Some(id) != unclean && (Some(id) == add || draft.is_active(id))
-        };
+        let leaves = |id: BrokerId| [remove, stop, unclean].contains(&Some(id));
+        let active = |id: BrokerId| !leaves(id) && (Some(id) == add || draft.is_active(id));
         for topic in draft.topics().iter_by_id() {
             let mut scope = None;
             for (index, partition) in topic.iter().filter(|(_, p)| concerns(p)) {
                 let scope = scope.get_or_insert_with(|| self.scope(draft, topic));
                 let election = scope.election();
-                let isr = partition
-                    .isr
-                    .iter()
-                    .copied()
-                    .filter(|id| Some(*id) != remove && Some(*id) != unclean)
-                    .collect();
+                let hands_over = stop == Some(partition.leader)
+                    && scope.leader_state(partition) != LeaderState::Replaceable;
+                let mut isr = partition.isr.clone();
+                isr.retain(|id| !leaves(*id) || (hands_over && *id == partition.leader));
                 records.extend(scope.change(index, partition, active, |b| {
+                    let b = if hands_over {
+                        b.leader_state(LeaderState::Stopping)
+                    } else {
+                        b
+                    };
                     b.election(election).unclean_shutdown(unclean).isr(isr)
                 }));
             }
@@ -226,7 +249,7 @@ impl Controller {
         self.leader_and_isr_updates(draft, moved, |p| !p.has_leader(), records);
     }
 
-    /// Starts a controlled shutdown: other replicas take over the broker's partitions.
+    /// Starts a controlled shutdown: the broker stops following, and is asked to hand over its leads.
     pub(crate) fn begin_controlled_shutdown(
         &self,
         draft: &MetadataImage,
@@ -236,7 +259,11 @@ impl Controller {
         if !broker.in_controlled_shutdown {
             records.push(flags(broker, None, Some(true)));
         }
-        self.leave_isrs(draft, broker.id, records);
+        let moved = Move {
+            stop: Some(broker.id),
+            ..Default::default()
+        };
+        self.leader_and_isr_updates(draft, moved, |p| relies_on(p, broker.id), records);
     }
 
     /// Removes an ended incarnation of a broker from its partitions. `clean`: it had a clean
@@ -314,8 +341,12 @@ impl Controller {
             remove: Some(id),
             ..Default::default()
         };
-        self.leader_and_isr_updates(draft, moved, |p| p.isr.contains(&id), records);
+        self.leader_and_isr_updates(draft, moved, |p| relies_on(p, id), records);
     }
+}
+
+fn relies_on(partition: &PartitionRegistration, id: BrokerId) -> bool {
+    partition.isr.contains(&id) || partition.successors().contains(&id)
 }
 
 fn flags(

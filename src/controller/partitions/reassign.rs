@@ -22,6 +22,7 @@ use kafka_protocol::messages::{
 };
 
 use super::leader_and_isr::TopicScope;
+use super::partition_change::LeaderState;
 use crate::Controller;
 use crate::balance_notes::note_assignment;
 use crate::decision::{Decision, code_and_text};
@@ -212,6 +213,13 @@ fn cancel(
     let is_complete = |id: &BrokerId| partition.isr.contains(id) || partition.elr().contains(id);
     // Only the new replicas have all committed records.
     let unclean = partition.replicas.iter().any(is_complete) && !replicas.iter().any(is_complete);
+    if !unclean
+        && adding.contains(&partition.leader)
+        && scope.leader_state(partition) != LeaderState::Replaceable
+    {
+        // The leader can go only after its hand-over, so the replicas move back.
+        return Ok(start(scope, index, partition, &replicas));
+    }
     if unclean {
         if !scope.is_unclean_allowed() {
             return Err(ApiError::new(

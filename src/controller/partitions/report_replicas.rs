@@ -8,6 +8,7 @@ use std::collections::HashMap;
 
 use super::fitness::named;
 use super::leader_and_isr::TopicScope;
+use super::partition_change::LeaderState;
 use crate::Controller;
 use crate::decision::Decision;
 use klamm_base::deliberate_bug::{Bug, has_bug};
@@ -80,7 +81,7 @@ impl Controller {
                 let stall = stalled.get(&key).copied();
                 let stall = stall.filter(|it| it.partition_epoch == partition.partition_epoch);
                 (stall.is_some() || !scope.can_append(index, partition, id)).then_some(())?;
-                self.hand_over(scope, index, partition, stall, now)
+                self.replace_leader(scope, index, partition, stall, now)
             });
         }
         Decision::divisible(records, ReportReplicasResponse::default())
@@ -100,7 +101,7 @@ impl Controller {
 
     /// Replaces a leader that cannot commit with a complete replica that has reported no such trouble.
     /// Without a `stall`, the leader cannot append.
-    fn hand_over(
+    fn replace_leader(
         &self,
         scope: &TopicScope<'_>,
         index: i32,
@@ -137,7 +138,9 @@ impl Controller {
         } else {
             partition.isr.clone()
         };
-        scope.change(index, partition, is_successor, |b| b.isr(isr))
+        scope.change(index, partition, is_successor, |b| {
+            b.leader_state(LeaderState::Replaceable).isr(isr)
+        })
     }
 }
 

@@ -210,11 +210,12 @@ fn reassignment_that_moves_leadership_returns_new_leader_elected() {
         (),
     ));
     let result = alter(&mut world, 1, id, data(0, 1, &[1, 2, 3]));
-    assert_eq!(result.error_code, ErrorCode::NewLeaderElected.code());
-    assert_eq!(world.state("t", 0), "2@1 [1, 2, 3] []/[] 2");
+    assert_eq!(result.error_code, 0);
+    assert_eq!(world.propose("t", 0, 2), ErrorCode::NewLeaderElected.code());
+    assert_eq!(world.state("t", 0), "2@1 [1, 2, 3] []/[] 3");
     // The new leader confirms its flush.
     assert_eq!(
-        alter(&mut world, 2, id, data(1, 2, &[1, 2, 3])).error_code,
+        alter(&mut world, 2, id, data(1, 3, &[1, 2, 3])).error_code,
         0
     );
     assert_eq!(

@@ -228,7 +228,7 @@ fn level_rises_when_the_last_old_node_is_upgraded() {
     assert_eq!(world.image.klamm_version(), 0);
     world.start(3, 2);
     world.settle();
-    assert_eq!(world.image.klamm_version(), 3);
+    assert_eq!(world.image.klamm_version(), 4);
     let old = old.with_incarnation_id(uuid::Uuid::from_u128(3));
     assert_ne!(world.register(&old, Origin::SameProcess).error_code, 0);
 }

@@ -191,7 +191,7 @@ fn topics_keep_their_minimum_in_an_upgrade() {
     };
     commit(&mut world, deletion.clone());
     world.settle();
-    assert_eq!(world.image.klamm_version(), 3);
+    assert_eq!(world.image.klamm_version(), 4);
     assert_eq!(min_isr(&world, "stored"), (2, Source::Topic));
     assert_eq!(min_isr(&world, "two"), (1, Source::Default));
     assert_eq!(min_isr(&world, "lowered"), (1, Source::Topic));

@@ -38,6 +38,7 @@ fn elect_preferred(world: &mut World) -> i32 {
         .controller
         .elect_leaders(&world.image, world.now, &request);
     world.take(decision.unwrap());
+    world.hand_over();
     state(world).0
 }
 

@@ -27,6 +27,7 @@ use klamm_base::metadata::{ELIGIBLE_LEADER_REPLICAS_VERSION, RecordBatch, unify}
 
 #[derive(Clone, Debug)]
 enum Step {
+    HandOver,
     CreateTopic {
         name: usize,
         partitions: i32,
@@ -97,6 +98,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         4 => (name.clone(), any::<u8>()).prop_map(|(name, members)| Step::Reassign { name, members }),
         2 => any::<bool>().prop_map(|unclean| Step::Elect { unclean }),
         1 => any::<bool>().prop_map(|on| Step::Elr { on }),
+        3 => Just(Step::HandOver),
         1 => broker.clone().prop_map(|broker| Step::Unregister { broker }),
         1 => broker.prop_map(|broker| Step::ProducerIds { broker }),
     ]
@@ -206,6 +208,7 @@ fn run(world: &mut World, step: &Step) {
             let decision = world.controller.update_features(&world.image, &request, 1);
             world.take(decision);
         }
+        Step::HandOver => world.hand_over(),
         Step::Unregister { broker } => {
             let request = UnregisterBrokerRequest::default().with_broker_id(broker.into());
             let decision = world.controller.unregister_broker(&world.image, &request);
@@ -323,8 +326,15 @@ fn check(step: &Step, before: &MetadataImage, after: &MetadataImage, elr_was_nev
         );
         for (index, p) in topic.iter() {
             assert_eq!(p.broken_invariant(), None);
+            let hands_over =
+                !p.successors().is_empty() && after.broker(p.leader).is_some_and(|it| !it.fenced);
             assert!(
-                p.leader == -1 || after.is_active(p.leader),
+                p.successors().iter().all(|id| after.is_active(*id)),
+                "{}-{index} waits for a successor that does not run",
+                topic.name
+            );
+            assert!(
+                p.leader == -1 || after.is_active(p.leader) || hands_over,
                 "{}-{index} is led by an unregistered broker",
                 topic.name
             );

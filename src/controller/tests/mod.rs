@@ -16,3 +16,4 @@ mod invariants;
 mod partition_change;
 mod reassign;
 mod registration;
+mod successors;

@@ -155,11 +155,13 @@ fn new_replicas_are_added_first_and_old_ones_removed_once_they_are_in_sync() {
         state(&world),
         "[3, 4, 1, 2] +[3, 4] -[1, 2] isr [1, 2, 3] led by 1"
     );
+    assert_eq!(report_isr(&mut world, &[1, 2, 3, 4]), 0);
     assert_eq!(
-        report_isr(&mut world, &[1, 2, 3, 4]),
+        world.propose("t", 0, 3),
         ErrorCode::NewLeaderElected.code(),
         "the old leader gets NEW_LEADER_ELECTED"
     );
+    assert_eq!(report_isr(&mut world, &[1, 2, 3, 4]), 0);
     assert_eq!(state(&world), "[3, 4] isr [3, 4] led by 3");
 }
 
@@ -172,8 +174,10 @@ fn replicas_are_dropped_after_a_leader_that_stays_has_confirmed_its_flush() {
     );
     assert_eq!(
         reassign(&mut world, Some(&[3, 2])),
-        "[3, 2, 1] +[] -[1] isr [1, 2, 3] led by 3"
+        "[3, 2, 1] +[] -[1] isr [1, 2, 3] led by 1"
     );
+    world.hand_over();
+    assert_eq!(state(&world), "[3, 2, 1] +[] -[1] isr [1, 2, 3] led by 3");
     assert_eq!(report_isr(&mut world, &[1, 2, 3]), 0);
     assert_eq!(state(&world), "[3, 2] isr [2, 3] led by 3");
     let before = world.image.offset();
@@ -206,6 +210,8 @@ fn offline_target_delays_only_its_own_partition() {
     world.beat(4, true, false);
     let asked: &[(&str, i32, Option<&[i32]>)] = &[("u", 0, Some(&[4])), ("t", 0, Some(&[2]))];
     assert_eq!(send(&mut world, &request(asked)), ["0", "0"]);
+    report_isr(&mut world, &[1, 2]);
+    world.hand_over();
     report_isr(&mut world, &[1, 2]);
     assert_eq!(state(&world), "[2] isr [2] led by 2");
     assert!(world.image.topic("u").unwrap().partitions[0].is_reassigning());

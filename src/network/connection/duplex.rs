@@ -17,8 +17,8 @@ use klamm_protocol::outbox::Outbox;
 const WRITE_PARTS: usize = 64;
 /// Most bytes of one read, unless a frame is larger.
 const READ_BYTES: usize = 256 << 10;
-/// A frame gets this much memory at once, and more only as it arrives.
-const RESERVED_AT_ONCE: usize = 16 << 20;
+/// The buffer of a larger frame is not used again.
+const LARGE_FRAME: usize = 4 << 20;
 
 pub type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
 pub type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
@@ -57,12 +57,21 @@ impl Duplex {
         match frame::take(&mut self.buffer, limit).map_err(io::Error::other)? {
             Front::Frame(frame) => {
                 self.last_frame = frame.len();
+                if frame.len() > LARGE_FRAME {
+                    (self.buffer, self.last_frame) = (BytesMut::from(&self.buffer[..]), 0);
+                }
                 return Ok(Some(frame));
             }
             Front::Partial { size } => self.missing = size - self.buffer.len(),
             Front::Nothing => {}
         }
         Ok(None)
+    }
+
+    /// The size of the incomplete frame, if it is much larger than usual. The next read allocates all of it.
+    pub fn large_frame(&self) -> Option<usize> {
+        let size = self.buffer.len() + self.missing;
+        (self.missing > 0 && size > LARGE_FRAME).then_some(size)
     }
 
     /// Resolves when the outbox is sent.
@@ -111,15 +120,20 @@ impl Duplex {
 
     /// Returns the most bytes to read.
     fn make_room(&mut self) -> usize {
-        let usual = READ_BYTES.max(self.last_frame.min(RESERVED_AT_ONCE) * 17 / 16);
+        let usual = READ_BYTES.max(self.last_frame * 17 / 16);
         if self.buffer.is_empty() {
             // The beginning of the buffer is in the processor's cache.
             let _ = self.buffer.try_reclaim(usual);
         }
         let is_large = self.missing > 0 && self.buffer.len() + self.missing > READ_BYTES;
+        if self.large_frame().is_some() && !self.buffer.try_reclaim(self.missing) {
+            // `reserve` may double the buffer.
+            let mut whole = BytesMut::with_capacity(self.buffer.len() + self.missing);
+            whole.extend_from_slice(&self.buffer);
+            self.buffer = whole;
+        }
         let (needed, wanted) = if is_large {
-            let rest = self.missing.min(RESERVED_AT_ONCE.max(self.buffer.len()));
-            (rest.min(RESERVED_AT_ONCE), rest)
+            (self.missing, self.missing)
         } else if self.missing > 0 {
             (self.missing, usual)
         } else {
@@ -141,7 +155,7 @@ mod tests {
 
     #[tokio::test]
     async fn frames_of_any_size_arrive_in_order_while_both_sides_send() {
-        let sizes = [0, 5, 70_000, READ_BYTES, 3, 3 << 20, 1 << 20, 9];
+        let sizes = [0, 5, 70_000, READ_BYTES, 3, 3 << 20, 5 << 20, 1 << 20, 9];
         let (one, other) = tokio::io::duplex(50_000);
         let run = |pipe| async move {
             let (read, write) = tokio::io::split(pipe);

@@ -22,7 +22,7 @@ mod stream;
 mod tests;
 mod throttling;
 
-use std::collections::btree_map::Entry;
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -35,6 +35,7 @@ use self::stream::Stream;
 use super::fetch_session::INVALID_SESSION_ID;
 use super::partition::{FetchPosition, FetchedRecords};
 use super::throttle::{Lines, Marks, Turn};
+use klamm_base::hash::HashMap;
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use klamm_base::time::Mono;
 use klamm_protocol::peer::Purpose;
@@ -131,7 +132,8 @@ struct Trouble {
 
 #[derive(Debug)]
 pub struct Fetcher {
-    followed: BTreeMap<PartitionId, Followed>,
+    /// Boxed, because half of a table can be empty.
+    followed: HashMap<PartitionId, Box<Followed>>,
     /// Partitions that may have to be named to the leader.
     changed: BTreeSet<PartitionId>,
     /// Partitions of the session that are no longer followed.
@@ -158,7 +160,7 @@ pub struct Fetcher {
 impl Default for Fetcher {
     fn default() -> Self {
         Self {
-            followed: BTreeMap::new(),
+            followed: HashMap::default(),
             changed: BTreeSet::new(),
             forgotten: BTreeSet::new(),
             busy: BTreeSet::new(),
@@ -273,7 +275,7 @@ impl Fetcher {
             let copied = followed.named?.position.offset;
             Some(followed.high_watermark - copied)
         };
-        let lags = self.followed.values().filter_map(lag);
+        let lags = self.followed.values().filter_map(|it| lag(it));
         lags.max().unwrap_or(0).max(0)
     }
 
@@ -285,7 +287,7 @@ impl Fetcher {
         leader_epoch: LeaderEpoch,
     ) -> bool {
         let followed = match self.followed.entry(id) {
-            Entry::Vacant(place) => place.insert(Followed {
+            Entry::Vacant(place) => place.insert(Box::new(Followed {
                 name: name.clone(),
                 leader_epoch,
                 state: State::Fetching,
@@ -299,7 +301,7 @@ impl Fetcher {
                 busy_bytes: 0,
                 marks: Marks::default(),
                 turn: None,
-            }),
+            })),
             Entry::Occupied(known) => {
                 let known = known.into_mut();
                 // What stopped a partition may be over, for example a full disk.

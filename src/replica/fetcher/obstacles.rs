@@ -1,5 +1,6 @@
 //! Why partitions make no progress, so that the status can tell a stuck replica from one that copies.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -72,7 +73,7 @@ impl Fetcher {
         };
         if let Some(since) = self.failing_since {
             let reason = "the leader does not answer, or rejects the connection";
-            let all = self.followed.keys();
+            let all = BTreeSet::from_iter(self.followed.keys()).into_iter();
             let all = all.filter_map(|id| hindered(id, Obstacle::Unreachable, reason, since));
             return all.collect();
         }
@@ -90,7 +91,7 @@ impl Fetcher {
 
     fn lasts(&self, id: &PartitionId, trouble: &Trouble, now: Mono) -> bool {
         let is_retrying = |followed: &super::Followed| followed.state == State::Fetching;
-        !self.followed.get(id).is_some_and(is_retrying)
+        !self.followed.get(id).is_some_and(|it| is_retrying(it))
             || now.since(trouble.last) <= self.max_pause + RETRY_FAILS_WITHIN
     }
 

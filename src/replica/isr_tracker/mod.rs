@@ -28,7 +28,7 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::time::Mono;
 
 /// The broker epoch of a follower that has not fetched yet. AlterPartition does not check it.
-const UNKNOWN_EPOCH: i64 = -1;
+pub(crate) const UNKNOWN_EPOCH: i64 = -1;
 /// The offset of a follower that has not fetched yet.
 const UNKNOWN_OFFSET: Offset = -1;
 /// A follower that has caught up still keeps up for this many fetches. It flushes before it joins,
@@ -108,6 +108,8 @@ pub struct IsrTracker {
     recovering: bool,
     /// See [`Self::confirm_flush`].
     confirms_flush: bool,
+    /// See [`Self::propose_successor`].
+    proposes_successor: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -200,6 +202,7 @@ impl IsrTracker {
         self.followers = followers.collect();
         self.change = None;
         self.recovering = recovering;
+        self.proposes_successor = false;
         self.confirms_flush = false;
     }
 
@@ -242,6 +245,32 @@ impl IsrTracker {
     pub fn in_sync_with(&self, offset: Offset) -> impl Iterator<Item = BrokerId> {
         let has_it = move |f: &&Follower| f.in_sync && (f.log_start..=f.log_end).contains(&offset);
         self.followers.iter().filter(has_it).map(|f| f.id)
+    }
+
+    /// The confirmed log end offset of an in-sync follower; negative if it is unknown.
+    pub(crate) fn in_sync_end(&self, id: BrokerId) -> Option<Offset> {
+        let follower = self.followers.iter().find(|f| f.id == id && f.in_sync)?;
+        Some(follower.log_end)
+    }
+
+    /// The in-sync follower that has confirmed the most.
+    pub(crate) fn most_complete(&self) -> Option<BrokerId> {
+        let in_sync = self.followers.iter().filter(|f| f.in_sync);
+        in_sync.rev().max_by_key(|f| f.log_end).map(|f| f.id)
+    }
+
+    /// The highest log end offset that this follower has confirmed, or with `None` any follower.
+    pub(crate) fn copied_to(&self, id: Option<BrokerId>) -> Offset {
+        let chosen = self
+            .followers
+            .iter()
+            .filter(|f| id.is_none_or(|id| f.id == id));
+        chosen.map(|f| f.log_end).max().unwrap_or(UNKNOWN_OFFSET)
+    }
+
+    /// Makes a request due, even without a change of the ISR. It proposes a successor.
+    pub(crate) fn propose_successor(&mut self) {
+        self.proposes_successor = true;
     }
 
     /// Records a fetch that does not diverge from the leader's log. Returns `None` if the fetch comes
@@ -353,7 +382,7 @@ impl IsrTracker {
     }
 
     fn must_confirm(&self) -> bool {
-        self.recovering || self.confirms_flush
+        self.recovering || self.confirms_flush || self.proposes_successor
     }
 
     /// The followers of the ISR to request now. `None`: no request is due. Call

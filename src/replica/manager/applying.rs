@@ -179,7 +179,10 @@ impl Applying<'_> {
                     .elected
                     .push((number, registration.leader_epoch));
             }
-            RoleChange::Resigned => self.applied.resigned.push(number),
+            RoleChange::Resigned => {
+                manager.note_resignation(&partition);
+                self.applied.resigned.push(number);
+            }
             RoleChange::None => {}
         }
     }

@@ -14,6 +14,7 @@ mod losses;
 mod opening;
 mod progress;
 mod reports;
+mod stopping;
 #[cfg(test)]
 mod tests;
 
@@ -28,6 +29,8 @@ pub use self::applying::Applied;
 pub use self::hosted_topic::HostedTopic;
 pub use self::losses::PossibleLoss;
 pub use self::progress::Surroundings;
+use self::stopping::Stop;
+pub use self::stopping::Uncopied;
 use super::partition::Partition;
 use super::uploaded::{Downloaded, ReadUploaded, UploadedRead};
 use super::waiters::Signal;
@@ -68,6 +71,7 @@ pub struct ReplicaManager {
     leaderless: Mutex<BTreeSet<TopicId>>,
     losses: Mutex<BTreeMap<TopicPartition, PossibleLoss>>,
     shorter_logs: Mutex<BTreeMap<TopicPartition, PossibleLoss>>,
+    stop: Stop,
 }
 
 impl ReplicaManager {
@@ -95,6 +99,7 @@ impl ReplicaManager {
             leaderless: Mutex::default(),
             losses: Mutex::default(),
             shorter_logs: Mutex::default(),
+            stop: Stop::default(),
         }
     }
 

@@ -5,7 +5,9 @@ use tracing::warn;
 
 use super::Partition;
 use super::mirror::check_writable;
+use super::role::Role;
 use super::state::{Acks, end_append, raise};
+use crate::hand_over::Admission;
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs};
@@ -21,6 +23,8 @@ pub struct PartitionAppend {
     pub log_start_offset: Offset,
     /// The first epoch of this broker's lead; see [`super::Awaited::Acknowledged`].
     pub led_since: LeaderEpoch,
+    /// As requested, unless a hand-over needs more.
+    pub acks: Acks,
     /// The acknowledgement waits until the high watermark (acks=all) or the durable end (acks=1)
     /// reaches this offset. `None` if it does not have to wait.
     pub commits_at: Option<Offset>,
@@ -42,7 +46,8 @@ impl Partition {
     }
 
     /// Appends a producer's batch. `guard` comes from [`Partition::start_verification`]. The result
-    /// says whether the acknowledgement must wait.
+    /// says whether the acknowledgement must wait. While a hand-over [holds](Partition::held_until) appends,
+    /// the error is NOT_LEADER_OR_FOLLOWER.
     pub fn append_records_to_leader(
         &self,
         batch: &Validated,
@@ -77,6 +82,11 @@ impl Partition {
         if let Some(log) = &state.log {
             check_writable(log, batch.header())?;
         }
+        let acks = match leadership.admission() {
+            Admission::Held => return Err(Refusal::of(ErrorCode::NotLeaderOrFollower)),
+            Admission::Replicated if acks == Acks::Leader => Acks::All,
+            Admission::Replicated | Admission::Usual => acks,
+        };
         if acks == Acks::All && leadership.is_under_min_isr(state.min_insync_replicas()) {
             return Err(Refusal::of(ErrorCode::NotEnoughReplicas));
         }
@@ -93,6 +103,11 @@ impl Partition {
             Refusal::new(self.refused(error), message)
         })?;
         let commits_at = appended.last_offset + 1;
+        if acks == Acks::Leader
+            && let Role::Leader(leadership) = &mut state.role
+        {
+            leadership.unreplicated_end = leadership.unreplicated_end.max(commits_at);
+        }
         let signals = state.advance();
         let acknowledged = acks == Acks::None || state.reached(acks) >= commits_at;
         end_append(state, signals);
@@ -101,6 +116,7 @@ impl Partition {
             log_append_time: appended.log_append_time,
             log_start_offset: appended.log_start_offset,
             led_since,
+            acks,
             commits_at: (!acknowledged).then_some(commits_at),
         })
     }

@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use super::durability::keeps_last_copy;
 use super::marked::MarkedFollowers;
 use crate::fetch_subscription::{Place, Subscription};
+use crate::hand_over::HandOver;
 use crate::isr_tracker::IsrTracker;
 use crate::waiters::Signals;
 use klamm_base::ids::{BrokerId, Offset};
@@ -18,6 +19,7 @@ use klamm_storage::Log;
 pub(super) struct Followers {
     pub(super) tracker: IsrTracker,
     pub(super) marked: Option<Box<MarkedFollowers>>,
+    pub(super) hand_over: Option<Box<HandOver>>,
     subscribers: SmallVec<[Subscriber; 2]>,
 }
 
@@ -64,11 +66,18 @@ impl Followers {
             &registration.isr,
             registration.recovering,
         );
+        self.hand_over = HandOver::follow(self.hand_over.take(), registration.successors());
         if keeps_last_copy(leader, registration) {
             self.tracker.confirm_flush();
         }
         self.subscribers
             .retain(|subscriber| registration.replicas.contains(&subscriber.id));
+    }
+
+    pub(super) fn is_hand_over_due(&self) -> bool {
+        self.hand_over
+            .as_ref()
+            .is_some_and(|it| it.is_due(&self.tracker))
     }
 
     /// Sets the followers that a throttle may apply to. After a change, their fetches read again.

@@ -8,6 +8,7 @@ mod append;
 mod durability;
 mod follow;
 mod followers;
+mod hand_over;
 mod incomplete;
 mod lock;
 mod marked;
@@ -198,7 +199,9 @@ impl Partition {
         let state = &mut *guard;
         state.set_replicas(broker_id, &registration.replicas);
         state.follow_membership(broker_id, registration);
+        state.offline_hand_over = None;
         let Some(log) = &mut state.log else {
+            state.offline_hand_over = hand_over::offline_request(broker_id, registration);
             return RoleChange::None;
         };
         let leader_epoch = registration.leader_epoch;
@@ -249,8 +252,13 @@ impl Partition {
             }
             Role::Leader(leadership)
         } else if is_elected {
+            state.offline_hand_over = hand_over::offline_request(broker_id, registration);
             Role::Offline
         } else {
+            if let Role::Leader(before) = &before {
+                let successor = registration.has_leader().then_some(registration.leader);
+                state.left_behind = before.uncopied(successor).map(Box::new);
+            }
             if led && has_bug(Bug::TruncationToHighWatermark) {
                 let _ = log.truncate_to(log.high_watermark(), 0);
             }

@@ -53,7 +53,7 @@ pub struct PartitionRead {
     pub aborted: Vec<AbortedTxn>,
     pub records: Bytes,
     /// Records that are not in memory. Load them where blocking is allowed.
-    pub plan: Option<ReadPlan>,
+    pub plan: Option<Box<ReadPlan>>,
     /// The records are in the bucket. [`crate::fetch`] gets them.
     pub(crate) uploaded: Option<Box<UploadedRead>>,
     /// Bytes of records; an upper bound while they are not in memory.
@@ -70,7 +70,7 @@ impl PartitionRead {
     /// `ReplicaManager.readFromLog`).
     pub(crate) fn take(
         &mut self,
-        mut plan: ReadPlan,
+        plan: &mut ReadPlan,
         isolation: Isolation,
     ) -> Result<(), ReadError> {
         let fetched = plan.finish()?;
@@ -226,11 +226,11 @@ impl Partition {
         let is_resident = plan.is_resident();
         read.is_in_older_segment = plan.is_in_older_segment();
         if is_resident {
-            read.take(plan, request.isolation)
+            read.take(&mut plan, request.isolation)
                 .map_err(|e| self.read_failed(&e, Some(request.offset)))?;
         } else {
             read.len = plan.reserved_len();
-            read.plan = Some(plan);
+            read.plan = Some(Box::new(plan));
         }
         read.is_full = read.len > 0 && read.len >= request.max_bytes;
         Ok(read)

@@ -15,6 +15,7 @@ use super::read::{PartitionRead, ReadRequest, divergence, plan};
 use super::role::Role;
 use super::state::{State, raise};
 use crate::fetch_subscription::{Place, Subscription};
+use crate::hand_over::Urgency;
 use crate::isr_tracker::{ChangeOutcome, FollowerIdentity, LeaderOffsets, Member, Progress};
 use crate::throttle::Marks;
 use crate::waiters::{Signal, Signals};
@@ -71,7 +72,7 @@ pub struct FollowerRead {
     /// There was nothing to read. The subscription reports the next change.
     pub is_at_end: bool,
     pub log_end: Offset,
-    /// The follower may join the ISR; see [`Partition::request_isr`].
+    /// The follower may join the ISR, or take over; see [`Partition::request_isr`].
     pub isr_change_is_due: bool,
     /// `None` if no throttle can apply to the follower.
     pub restriction: Option<Restriction>,
@@ -84,6 +85,8 @@ pub struct IsrRequest {
     pub partition_epoch: i32,
     /// The new ISR without the leader.
     pub followers: SmallVec<[Member; 4]>,
+    /// The follower to which the leader hands over.
+    pub successor: Option<BrokerId>,
 }
 
 impl Partition {
@@ -148,6 +151,7 @@ impl Partition {
                 .tracker
                 .fetched(*from, progress, offsets)
                 .ok_or(ErrorCode::NotLeaderOrFollower)?;
+            isr_change_is_due |= followers.is_hand_over_due();
             signals = state.advance();
             signals.append(&mut state.deletions);
         }
@@ -213,8 +217,10 @@ impl Partition {
     /// Whether a change of the ISR is due without another fetch; see [`Self::request_isr`].
     pub fn isr_change_is_due(&self) -> bool {
         let mut state = self.state.lock();
-        let following = state.following();
-        following.is_ok_and(|(_, followers, offsets)| followers.tracker.is_change_due(offsets))
+        state.offline_hand_over.is_some()
+            || state.following().is_ok_and(|(_, followers, offsets)| {
+                followers.tracker.is_change_due(offsets) || followers.is_hand_over_due()
+            })
     }
 
     /// Checks the followers' lag, and returns the change of the ISR to request from the controller,
@@ -223,13 +229,22 @@ impl Partition {
         &self,
         now: Mono,
         max_lag: Duration,
+        urgency: Urgency,
         is_eligible: impl Fn(BrokerId, i64) -> bool,
     ) -> Option<IsrRequest> {
         let mut guard = self.state.lock();
         let state = &mut *guard;
+        if let Some(request) = &state.offline_hand_over {
+            return Some(IsrRequest::clone(request));
+        }
         let (log, followers, offsets) = state.following().ok()?;
         let tracker = &mut followers.tracker;
         tracker.review(now, max_lag, offsets, is_eligible);
+        let hand_over = followers.hand_over.as_mut();
+        let successor = hand_over.and_then(|it| it.advance(tracker, offsets.log_end, urgency, now));
+        if successor.is_some() {
+            tracker.propose_successor();
+        }
         // The controller takes any request as the confirmation.
         let awaits_flush = tracker.confirms_flush() && log.durable_end() < offsets.high_watermark;
         let followers = if awaits_flush {
@@ -242,6 +257,7 @@ impl Partition {
             leader_epoch: leadership.leader_epoch,
             partition_epoch: leadership.partition_epoch,
             followers,
+            successor,
         });
         // A follower that no longer keeps up does not hold the high watermark.
         let signals = state.advance();

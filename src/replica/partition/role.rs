@@ -41,8 +41,10 @@ pub(super) struct Leadership {
     /// Log end offset at the start of this lead. Below it, the high watermark may still be lower
     /// than the one of the previous leader.
     pub(super) epoch_start: Offset,
-    /// The highest high watermark of this epoch, for an assertion.
+    /// The highest high watermark of this epoch.
     pub(super) high_watermark: Offset,
+    /// Records below it may have been acknowledged without the followers, also by an earlier leader.
+    pub(super) unreplicated_end: Offset,
     /// The committed ISR.
     pub(super) isr: SmallVec<[BrokerId; 4]>,
     /// Number of replicas, without those that a reassignment adds: `min.insync.replicas` must not
@@ -121,6 +123,7 @@ impl Leadership {
         let is_new_epoch = before
             .as_ref()
             .is_some_and(|before| before.leader_epoch != registration.leader_epoch);
+        let unreplicated_end = before.as_ref().map_or(log_end, |it| it.unreplicated_end);
         let (led_since, epoch_start, followers) = match before {
             // The metadata has not changed, so a pending change of the ISR is kept.
             Some(before) if before.partition_epoch == registration.partition_epoch => {
@@ -144,6 +147,7 @@ impl Leadership {
             partition_epoch: registration.partition_epoch,
             epoch_start,
             high_watermark: 0,
+            unreplicated_end,
             isr: registration.isr.clone(),
             replicas: registration.replicas.len() - registration.adding().len(),
             followers,

@@ -2,6 +2,9 @@
 //!
 //! Waiting requests are woken after the lock is released, so they never run under it.
 
+use std::ops::Range;
+
+use super::IsrRequest;
 use super::lock::Locked;
 use super::role::Role;
 use crate::progress::Appends;
@@ -72,6 +75,10 @@ pub(super) struct State {
     pub(super) leader_high_watermark: Offset,
     /// The source of this mirror has deleted the records below it, and the metadata may not say so yet.
     pub(super) source_start: Offset,
+    /// This broker is asked to hand over a lead that it cannot serve.
+    pub(super) offline_hand_over: Option<Box<IsrRequest>>,
+    /// Offsets of the last lead that its successor had not confirmed.
+    pub(super) left_behind: Option<Box<Range<Offset>>>,
 }
 
 impl State {
@@ -84,6 +91,8 @@ impl State {
             partition_epoch: -1,
             leader_high_watermark: 0,
             source_start: 0,
+            offline_hand_over: None,
+            left_behind: None,
             log,
             role,
             others: Replicas::new(),

@@ -195,7 +195,11 @@ fn isr_changes_are_requested_once_and_end_with_the_metadata() {
     append(&partition);
     fetch(&partition, 2, 1, 0).unwrap();
     assert!(fetch(&partition, 3, 1, 0).unwrap().isr_change_is_due);
-    let request = || partition.request_isr(Mono::ZERO, LAG, |_, epoch| epoch == BROKER_EPOCH);
+    let request = || {
+        partition.request_isr(Mono::ZERO, LAG, Default::default(), |_, epoch| {
+            epoch == BROKER_EPOCH
+        })
+    };
     let requested = request().unwrap();
     assert_eq!(
         requested.followers[..],
@@ -220,7 +224,11 @@ fn replica_that_was_added_again_joins_only_after_a_fetch() {
     assert!(fetch(&partition, 3, 1, 0).unwrap().isr_change_is_due);
     // The controller has removed replica 3, and then added it again. This broker sees only the result.
     replicas.change(|partition| partition.leader_epoch += 1);
-    let request = || partition.request_isr(Mono::ZERO, LAG, |_, epoch| epoch == BROKER_EPOCH);
+    let request = || {
+        partition.request_isr(Mono::ZERO, LAG, Default::default(), |_, epoch| {
+            epoch == BROKER_EPOCH
+        })
+    };
     assert_eq!(request(), None);
     assert!(!fetch(&partition, 3, 0, -1).unwrap().isr_change_is_due);
     assert!(fetch(&partition, 3, 1, 0).unwrap().isr_change_is_due);
@@ -370,7 +378,7 @@ fn leader_confirms_fewer_replicas_only_after_its_flush() {
     for follower in [2, 3] {
         fetch(&partition, follower, end, 0).unwrap();
     }
-    let request = || partition.request_isr(Mono::ZERO, LAG, |_, _| true);
+    let request = || partition.request_isr(Mono::ZERO, LAG, Default::default(), |_, _| true);
     reassign(&mut replicas, &[], &[2, 3]);
     assert!(partition.isr_change_is_due());
     assert_eq!(request(), None);

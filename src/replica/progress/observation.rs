@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 
 use crate::isr_tracker::FollowerView;
 use klamm_base::ids::{LeaderEpoch, Offset};
+use klamm_base::metadata::Replicas;
 use klamm_storage::AppendError;
 
 #[derive(Clone, Debug, Default)]
@@ -49,4 +50,6 @@ pub(crate) struct Lead {
     /// Which of the two streams of a follower carries the partition.
     pub is_durable: bool,
     pub followers: SmallVec<[FollowerView; 2]>,
+    /// Empty unless a hand-over waits.
+    pub successors: Replicas,
 }

@@ -74,6 +74,7 @@ fn leader(change: impl FnOnce(&mut Lead)) -> Option<Observation> {
         retries: 2,
     };
     let mut lead = Lead {
+        successors: Default::default(),
         led_since: 0,
         high_watermark: 10,
         stored: 20,
@@ -235,4 +236,23 @@ fn follower_is_slow_after_a_lasting_delay() {
     assert_eq!(slow_after(1, 1, 1), [3]);
     assert!(slow_after(60, 200, 300).is_empty());
     assert_eq!(slow_after(6, 2000, 3000), [2, 3]);
+}
+
+#[test]
+fn lead_has_no_successor_while_no_follower_reaches_an_earlier_log_end() {
+    let lacks_successor = |seconds: usize, observation: Option<Observation>| {
+        let mut node = Node::default();
+        node.after(seconds, &[observation]);
+        node.watch.without_successor(LIMITS).count() == 1
+    };
+    let one_is_complete = |successors: &[BrokerId]| {
+        leader(|lead| {
+            lead.followers[1].log_end = 20;
+            lead.successors = successors.into();
+        })
+    };
+    assert!(!lacks_successor(1, leader(|_| ())));
+    assert!(lacks_successor(4, leader(|_| ())));
+    assert!(!lacks_successor(4, one_is_complete(&[])));
+    assert!(lacks_successor(4, one_is_complete(&[2])));
 }

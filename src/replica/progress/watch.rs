@@ -114,6 +114,8 @@ struct Pending {
     /// The leader's own disk, while an in-sync follower is ahead of it.
     disk: Option<Standstill>,
     followers: SmallVec<[Awaited; 2]>,
+    /// An earlier log end offset that no possible successor has reached. `None` without such a follower.
+    uncopied: Option<Standstill>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -146,6 +148,15 @@ impl Watch {
     /// Whether this broker should get no leads that another one can keep.
     pub fn declines_leads(&self) -> bool {
         self.now < self.declines_until
+    }
+
+    /// The leads that could not be handed over now, because their possible successors are too far behind.
+    pub fn without_successor(&self, limits: Limits) -> impl Iterator<Item = Key> {
+        self.watched.iter().filter_map(move |(key, watched)| {
+            let since = watched.pending.as_ref()?.uncopied?.since;
+            self.is_over(since, limits.stall / 3, limits)
+                .then_some(*key)
+        })
     }
 
     /// Returns a finding for each observation. `None` is the observation of a locked partition.
@@ -386,7 +397,25 @@ impl Pending {
         let is_ahead = |it: &FollowerView| it.in_sync && it.log_end > lead.stored;
         let disk = Standstill::at(lead.stored, before.and_then(|it| it.disk), now);
         let committed = before.map(|it| it.high_watermark);
+        let may_succeed = |it: &&FollowerView| match lead.successors[..] {
+            [] => it.in_sync,
+            ref successors => successors.contains(&it.id),
+        };
+        let copied = lead
+            .followers
+            .iter()
+            .filter(may_succeed)
+            .map(|it| it.log_end)
+            .max();
+        let uncopied = match (copied, before.and_then(|it| it.uncopied)) {
+            (Some(copied), Some(earlier)) if copied < earlier.offset => Some(earlier),
+            (Some(copied), _) if copied < lead.log_end => {
+                Some(Standstill::at(lead.log_end, None, now))
+            }
+            _ => None,
+        };
         Self {
+            uncopied,
             led_since: lead.led_since,
             high_watermark: Standstill::at(lead.high_watermark, committed, now),
             disk: lead.followers.iter().any(is_ahead).then_some(disk),

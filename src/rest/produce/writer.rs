@@ -152,7 +152,7 @@ fn current(caller: &Caller, topic: &TopicImage) -> Option<Arc<TopicImage>> {
 
 fn limits(caller: &Caller, topic: &TopicImage) -> Limits {
     let broker = caller.node.broker();
-    let frame_bytes = broker.config().network.socket_request_max_bytes as usize;
+    let frame_bytes = broker.config().network.largest_request();
     // Without the setting, the leader's response tells that a batch is too large.
     let hosted = broker.replicas.topic_by_id(topic.id);
     Limits {

@@ -171,10 +171,7 @@ impl ReadPlan {
     pub fn is_resident(&mut self) -> bool {
         while !self.is_empty() && self.found.is_none() {
             let segment = self.segment().clone();
-            if !segment.is_index_resident(self.offset) {
-                return false;
-            }
-            let Ok(start) = segment.scan_start(self.offset, self.generation) else {
+            let Some(start) = segment.resident_scan_start(self.offset, self.generation) else {
                 return false;
             };
             let reach = self.reach(start);

@@ -1,6 +1,6 @@
 //! Finds the batch that contains an offset: by index and a short scan, through memory maps.
 //!
-//! Lookups may access pages that are not in the page cache. [`Segment::is_index_resident`] and
+//! Lookups may access pages that are not in the page cache. [`Segment::resident_scan_start`] and
 //! [`Segment::is_log_resident`] check this in advance, and [`Segment::load`] loads the pages. Every
 //! method compares the segment's generation after obtaining a map, so a concurrent truncation
 //! causes an error and not a fault.
@@ -253,24 +253,24 @@ impl Segment {
         self.log.mapped(needed)
     }
 
-    /// Whether lookups from `target` on find the offset index in memory.
-    pub(crate) fn is_index_resident(&self, target: Offset) -> bool {
+    /// Like [`Self::scan_start`], if lookups from `target` on find the offset index in memory.
+    pub(crate) fn resident_scan_start(&self, target: Offset, generation: u32) -> Option<u64> {
         if self.sealed.load(Ordering::Relaxed) && self.is_index_unverified.load(Ordering::Acquire) {
-            return false;
+            return None;
         }
-        if self.scan_start_in_memory(target).is_some() {
-            return true;
+        if let Some(start) = self.scan_start_in_memory(target) {
+            return Some(start);
         }
         let file_len = {
             let index = self.index.lock();
             if index.damaged {
-                return false;
+                return None;
             }
             index.offset.file_len()
         };
-        self.slot(FileKind::OffsetIndex)
-            .mapped(file_len)
-            .is_some_and(|map| map.is_resident(0, file_len))
+        let map = self.slot(FileKind::OffsetIndex).mapped(file_len)?;
+        map.is_resident(0, file_len)
+            .then(|| self.scan_start(target, generation).ok())?
     }
 
     /// Whether a range of the log is mapped and in the page cache.

@@ -21,7 +21,7 @@ use klamm_base::ids::{LeaderEpoch, NO_LEADER, TimestampMs, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::tasks::{catching, spawn_isolated};
 use klamm_base::{ApiError, ErrorCode};
-use klamm_broker::membership::lifecycle;
+use klamm_broker::membership::leaving;
 use klamm_protocol::backup::{
     Action, BackupStepRequest, Outcome, RunBackupRequest, RunBackupResponse, Step,
 };
@@ -405,7 +405,7 @@ impl Tier {
         loop {
             let response = tokio::select! {
                 response = self.ask_keeper(request.clone()) => response?,
-                () = lifecycle::no_controller(&self.broker) => return Err(ErrorCode::NotController.into()),
+                () = leaving::no_controller(&self.broker) => return Err(ErrorCode::NotController.into()),
             };
             if response.error_code != 0 {
                 let message = Some(response.error_message).filter(|it| !it.is_empty());

@@ -2,7 +2,7 @@
 
 use super::keys;
 use crate::config::listeners;
-use crate::memory::Share;
+use crate::memory::{self, Share};
 
 keys! {
     /// Listeners, advertised addresses, and limits for clients.
@@ -34,14 +34,16 @@ keys! {
         /// Kernel send buffer per connection; −1 lets the kernel choose.
         "socket.send.buffer.bytes" = "-1" => socket_send_buffer_bytes: i32 { bytes, at_least(-1) }
 
-        /// Kernel receive buffer per connection; −1 lets the kernel choose.
+        /// Kernel receive buffer per connection. −1 lets the kernel choose, or is 1/2048 of the memory if that
+        /// is at most 1 GiB.
         "socket.receive.buffer.bytes" = "-1" => socket_receive_buffer_bytes: i32 { bytes, at_least(-1) }
 
-        /// Largest request. klamm closes the connection of a larger one without reading it.
+        /// Largest request. klamm closes the connection of a larger one without reading it. The default is
+        /// lowered to a quarter of the memory of the machine or its control group.
         "socket.request.max.bytes" = "104857600" => socket_request_max_bytes: i32 { bytes, at_least(1) }
 
-        /// Memory for all requests being read or handled. At the limit, klamm stops reading from
-        /// clients until some requests are answered. −1 is a quarter of the memory of the machine
+        /// Memory for all requests of clients that are being read or handled. At the limit, requests above
+        /// 16 KiB take turns. −1 is a quarter of the memory of the machine
         /// or its control group.
         "queued.max.request.bytes" = "-1" => queued_max_request_bytes: i64 { bytes, at_least(-1) }
 
@@ -72,6 +74,19 @@ keys! {
 }
 
 impl NetworkConfig {
+    pub fn largest_request(&self) -> usize {
+        Share::Requests.configured(self.socket_request_max_bytes.into(), 100 << 20) as usize
+    }
+
+    /// `None` lets the kernel choose. It would give each connection that waits for its turn several MiB, which a
+    /// control group charges to the node.
+    pub fn receive_buffer(&self) -> Option<usize> {
+        let of_small_node = (memory::total() <= 1 << 30).then(|| memory::total() as usize / 2048);
+        usize::try_from(self.socket_receive_buffer_bytes)
+            .ok()
+            .or(of_small_node)
+    }
+
     pub fn request_memory(&self) -> u64 {
         u64::try_from(self.queued_max_request_bytes).unwrap_or_else(|_| Share::Requests.bytes())
     }

@@ -26,8 +26,8 @@ keys! {
         "log.dirs" = null => log_dirs: Option<Vec<String>>
             { form("paths", some_element), paths, example("/mnt/disk1/klamm,/mnt/disk2/klamm") }
 
-        /// Longest time that a clean stop waits for pending requests. Acknowledged records are safe
-        /// in any case.
+        /// Longest time that a clean stop waits for pending requests. A leader waits half of it for a follower
+        /// to catch up; records with `acks=1` that none has copied by then may be lost.
         "shutdown.timeout.ms" = "30000" => shutdown_timeout_ms: i64 { millis, at_least(0) }
 
         /// Address for metrics and health checks, as `host:port`. Not served by default.

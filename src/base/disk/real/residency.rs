@@ -26,7 +26,7 @@ pub fn reload_evicted(parts: &[IoSlice<'_>]) {
 }
 
 fn request(mapped: &[u8]) {
-    let before = mapped.as_ptr() as usize % rustix::param::page_size();
+    let before = mapped.as_ptr() as usize % crate::system::page_size();
     let start = mapped.as_ptr().wrapping_sub(before);
     // SAFETY: this advice changes no memory.
     unsafe { libc::madvise(start as *mut _, before + mapped.len(), libc::MADV_WILLNEED) };
@@ -34,7 +34,7 @@ fn request(mapped: &[u8]) {
 
 /// Whether all pages of a mapped range are in the page cache, by `mincore(2)`: up to 20 µs per MiB.
 pub(super) fn has_pages(mapped: &[u8]) -> bool {
-    let page = rustix::param::page_size();
+    let page = crate::system::page_size();
     let mut present = [0; 1024];
     let mut at = mapped.as_ptr() as usize / page * page;
     let end = mapped.as_ptr() as usize + mapped.len();

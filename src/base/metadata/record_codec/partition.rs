@@ -27,6 +27,7 @@ mod tag {
     pub const DIRECTORIES: u64 = 8;
     pub const DELETED_BEFORE: u64 = 9;
     pub const UPLOADS: u64 = 10;
+    pub const SUCCESSORS: u64 = 11;
 }
 
 pub fn write_partition(w: &mut Writer<'_>, p: &PartitionRegistration) {
@@ -56,6 +57,9 @@ pub fn write_partition(w: &mut Writer<'_>, p: &PartitionRegistration) {
         (tag::UPLOADS, p.uploads().is_some(), &|w| {
             p.uploads().iter().for_each(|uploads| uploads.write(w))
         }),
+        (tag::SUCCESSORS, !p.successors().is_empty(), &|w| {
+            write_replicas(w, p.successors())
+        }),
     ]);
 }
 
@@ -69,6 +73,7 @@ pub fn read_partition(r: &mut Reader<'_>) -> Result<PartitionRegistration, Decod
     let mut p = PartitionRegistration::new(replicas, directories, isr);
     (p.leader, p.leader_epoch, p.partition_epoch) = (r.i32()?, r.i32()?, r.i32()?);
     let (mut elr, mut last_known_elr, mut adding, mut removing) = Default::default();
+    let mut successors = Replicas::new();
     let mut recovering = false;
     r.tagged(|tag, field| {
         match tag {
@@ -78,6 +83,7 @@ pub fn read_partition(r: &mut Reader<'_>) -> Result<PartitionRegistration, Decod
             tag::ADDING => adding = read_replicas(field)?,
             tag::REMOVING => removing = read_replicas(field)?,
             tag::DELETED_BEFORE => p.deleted_before = field.i64()?,
+            tag::SUCCESSORS => successors = read_replicas(field)?,
             tag::UPLOADS => p.set_uploads(Some(Arc::new(Uploads::read(field)?))),
             _ => {}
         }
@@ -85,6 +91,7 @@ pub fn read_partition(r: &mut Reader<'_>) -> Result<PartitionRegistration, Decod
     })?;
     p.recovering = recovering;
     p.set_rare(elr, last_known_elr, adding, removing);
+    p.set_successors(successors);
     Ok(p)
 }
 
@@ -123,6 +130,11 @@ pub fn write_partition_change(w: &mut Writer<'_>, c: &PartitionChange) {
         (tag::UPLOADS, c.uploads.is_some(), &|w| {
             c.uploads.iter().for_each(|uploads| uploads.write(w))
         }),
+        (
+            tag::SUCCESSORS,
+            c.successors.is_some(),
+            &replicas(&c.successors),
+        ),
     ]);
 }
 
@@ -144,6 +156,7 @@ pub fn read_partition_change(r: &mut Reader<'_>) -> Result<PartitionChange, Deco
             tag::REPLICAS => c.replicas = Some(read_replicas(field)?),
             tag::DELETED_BEFORE => c.deleted_before = Some(field.i64()?),
             tag::UPLOADS => c.uploads = Some(Arc::new(Uploads::read(field)?)),
+            tag::SUCCESSORS => c.successors = Some(read_replicas(field)?),
             tag::DIRECTORIES => c.directories = Some(field.list(16, Reader::uuid)?),
             _ => {}
         }

@@ -60,7 +60,7 @@ struct Cachestat {
 /// It finds nothing on overlayfs, whose files have no pages of their own.
 pub(super) fn has_cached(file: &File, offset: u64, len: u64) -> bool {
     const SYS_CACHESTAT: i64 = 451;
-    let page = rustix::param::page_size() as u64;
+    let page = crate::system::page_size() as u64;
     let range = CachestatRange { off: offset, len };
     let mut stat = Cachestat::default();
     // SAFETY: both structures have the kernel's layout and outlive the call.

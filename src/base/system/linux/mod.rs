@@ -159,6 +159,21 @@ impl System for Native {
         let _ = socket.set_tcp_user_timeout(Some(silence));
     }
 
+    fn limit_unsent(&self, socket: &Socket, bytes: u32) {
+        let _ = socket.set_tcp_notsent_lowat(bytes);
+    }
+
+    fn return_large_blocks_at_once(&self) {
+        use tikv_jemalloc_ctl::{opt, raw};
+        // jemalloc has an arena for blocks of 8 MiB or more, after its ordinary ones. The first such block creates it.
+        drop(std::hint::black_box(Vec::<u8>::with_capacity(8 << 20)));
+        if let Ok(arena) = opt::narenas::read() {
+            let name = format!("arena.{arena}.dirty_decay_ms\0");
+            // SAFETY: the name ends with a zero, and this setting is an `ssize_t`.
+            let _ = unsafe { raw::write(name.as_bytes(), 0_isize) };
+        }
+    }
+
     fn usage_of(&self, pid: u32) -> io::Result<ProcessUsage> {
         processes::usage_of(pid)
     }

@@ -5,9 +5,13 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::Broker;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
+use crate::api::hand_overs::settled;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
+use klamm_base::ids::BrokerId;
+use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::time::millis;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_controller::balance::{check_level, describe, waiting_moves};
 use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, MAX_MOVES, RequestedMove};
@@ -36,10 +40,20 @@ pub fn handle(cx: &Context, request: BalanceRequest) -> Reply<BalanceResponse> {
             }
             Reply::Now(response)
         }
-        Ok(_) => mutate(
+        Ok(action) => mutate(
             cx,
             FORWARD_TIMEOUT_MS,
-            |controller| async move { controller.balance(request).await },
+            |controller| {
+                let (broker, nodes) = (cx.broker().clone(), request.nodes.clone());
+                async move {
+                    let decided = controller.balance(request).await?;
+                    if matches!(action, Action::Drain | Action::Resume) {
+                        let is_waiting = |image: &MetadataImage| has_hand_over(image, &nodes);
+                        settled(&broker, millis(FORWARD_TIMEOUT_MS), is_waiting).await;
+                    }
+                    Ok(decided)
+                }
+            },
             move |decided| match decided {
                 Ok(decided) => {
                     let state = state(&broker, &[]);
@@ -54,6 +68,15 @@ pub fn handle(cx: &Context, request: BalanceRequest) -> Reply<BalanceResponse> {
             },
         ),
     }
+}
+
+/// Whether one of the nodes is about to give or get a lead.
+fn has_hand_over(image: &MetadataImage, nodes: &[BrokerId]) -> bool {
+    let mut partitions = image.topics().iter_by_id().flat_map(|it| &it.partitions);
+    partitions.any(|it| {
+        let mut successors = it.successors().iter();
+        successors.any(|id| nodes.contains(id) || nodes.contains(&it.leader))
+    })
 }
 
 fn admit(cx: &Context, request: &BalanceRequest) -> Result<Action, ApiError> {

@@ -167,7 +167,7 @@ impl Fetch {
         let Some(held) = held else {
             return Reply::Now(self.quota.withheld(PAUSE_FOR_DISK));
         };
-        Reply::later(async move {
+        Reply::Detached(Box::pin(async move {
             let _held = held;
             let fetched = match enough {
                 Some(fetched) => fetched,
@@ -176,7 +176,7 @@ impl Fetch {
             let fetched =
                 fetch::load(&self.session.broker.replicas, fetched, limits.isolation).await;
             self.respond(fetched, limits.isolation)
-        })
+        }))
     }
 
     async fn wait(&mut self, limits: FetchLimits, max_wait: Duration) -> Vec<PartitionFetch> {

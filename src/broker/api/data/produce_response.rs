@@ -1,30 +1,38 @@
 //! The errors in a response to Produce.
 
+use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::produce_response::{
-    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
-    TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint,
 };
-use kafka_protocol::messages::{BrokerId, ProduceRequest, ProduceResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::session::Session;
 use klamm_base::ErrorCode;
 use klamm_protocol::record::validate::Refusal;
+use klamm_protocol::usual::produce::{
+    PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse,
+};
 
 pub(super) fn refuse_all(request: ProduceRequest, code: ErrorCode) -> ProduceResponse {
     let topics = request.topic_data.into_iter().map(|topic| {
         let partitions = topic.partition_data.iter().map(|data| {
-            let mut response = PartitionProduceResponse::default().with_index(data.index);
+            let mut response = PartitionProduceResponse {
+                index: data.index,
+                ..Default::default()
+            };
             refuse(&mut response, code, None);
             response
         });
-        let partitions = partitions.collect();
-        TopicProduceResponse::default()
-            .with_name(topic.name)
-            .with_topic_id(topic.topic_id)
-            .with_partition_responses(partitions)
+        TopicProduceResponse {
+            name: Some(topic.name.as_str().into()),
+            topic_id: topic.topic_id,
+            partition_responses: partitions.collect(),
+        }
     });
-    ProduceResponse::default().with_responses(topics.collect())
+    ProduceResponse {
+        responses: topics.collect(),
+        ..Default::default()
+    }
 }
 
 /// Converts the response of a partition to an error (`ProduceResponse.PartitionResponse` with an
@@ -41,7 +49,8 @@ pub(super) fn refuse(
     let Some(refusal) = refusal else { return };
     let text =
         |message: std::borrow::Cow<'static, str>| Some(StrBytes::from_string(message.into_owned()));
-    response.record_errors = refusal
+    let details = response.details.get_or_insert_default();
+    details.record_errors = refusal
         .record_errors
         .into_iter()
         .map(|e| {
@@ -52,7 +61,7 @@ pub(super) fn refuse(
         .collect();
     // Kafka sends no message with this code, and the clients' own text says what is wrong.
     let is_known = code == ErrorCode::MessageTooLarge;
-    response.error_message = text(refusal.message).filter(|t| !is_known && !t.is_empty());
+    details.error_message = text(refusal.message).filter(|t| !is_known && !t.is_empty());
 }
 
 /// Adds the current leaders to the response for clients that used the wrong broker. This saves them
@@ -75,7 +84,7 @@ pub(super) fn add_leader_hints(response: &mut ProduceResponse, session: &Session
         let found = if version >= 13 {
             image.topic_by_id(topic.topic_id)
         } else {
-            image.topic(&topic.name)
+            image.topic(topic.name())
         };
         for response in topic
             .partition_responses
@@ -85,7 +94,7 @@ pub(super) fn add_leader_hints(response: &mut ProduceResponse, session: &Session
             let Some(partition) = found.and_then(|t| t.partition(response.index)) else {
                 continue;
             };
-            response.current_leader = LeaderIdAndEpoch::default()
+            response.details.get_or_insert_default().current_leader = LeaderIdAndEpoch::default()
                 .with_leader_id(BrokerId(partition.leader))
                 .with_leader_epoch(partition.leader_epoch);
             leaders.push(partition.leader);

@@ -7,8 +7,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use kafka_protocol::messages::ProduceRequest;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::Broker;
@@ -21,6 +19,7 @@ use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_coordinator::shard::Producer;
 use klamm_coordinator::transaction::request::AddPartitions;
 use klamm_protocol::record::batch::{BatchHeader, MAGIC_V2};
+use klamm_protocol::usual::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use klamm_storage::producer_state::{FirstOfTransaction, VerificationGuard};
 
 /// The position of a partition in the request: indexes of the topic and the partition.

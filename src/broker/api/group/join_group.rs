@@ -13,13 +13,15 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
+use klamm_base::ErrorCode;
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_base::metadata::access::AclResourceType::Group;
 use klamm_coordinator::group::client::Client;
 
-pub fn handle(cx: &Context, request: JoinGroupRequest) -> Reply<JoinGroupResponse> {
+pub fn handle(cx: &Context, mut request: JoinGroupRequest) -> Reply<JoinGroupResponse> {
     let version = cx.version();
-    if let Err(code) = cx.session.check(Read, Group, &request.group_id) {
+    let allowed = cx.session.check(Read, Group, &request.group_id);
+    if let Err(code) = allowed.and_then(|()| copy_subscriptions(cx, &mut request)) {
         let response = JoinGroupResponse::default().with_error_code(code.code());
         return Reply::Now(shape(response, version));
     }
@@ -29,7 +31,16 @@ pub fn handle(cx: &Context, request: JoinGroupRequest) -> Reply<JoinGroupRespons
     };
     let image = cx.broker().metadata.image().clone();
     let answer = cx.broker().groups.join(client, version, request, image);
-    Reply::later(async move { shape(answer.await, version) })
+    Reply::Detached(Box::pin(async move { shape(answer.await, version) }))
+}
+
+/// The group keeps these copies instead of the request. Clients repeat the join after the error.
+fn copy_subscriptions(cx: &Context, request: &mut JoinGroupRequest) -> Result<(), ErrorCode> {
+    for protocol in &mut request.protocols {
+        let copy = (cx.broker().member_memory).copy(&request.group_id, &protocol.metadata);
+        protocol.metadata = copy.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    }
+    Ok(())
 }
 
 /// Removes the fields that the version does not have. A missing protocol name is empty in versions

@@ -118,7 +118,9 @@ async fn create(
         request,
     ) {
         Reply::Now(response) => response,
-        Reply::Later(response) | Reply::Alone(response) => response.await,
+        Reply::Later(response) | Reply::Detached(response) | Reply::Alone(response) => {
+            response.await
+        }
         Reply::Postponed(_) | Reply::Silent | Reply::Close(_) => return None,
     };
     response.topics.iter().find_map(|topic| {

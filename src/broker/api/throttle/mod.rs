@@ -16,7 +16,6 @@ use std::time::Duration;
 use kafka_protocol::messages::{
     FetchRequest, ProduceRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
-use kafka_protocol::protocol::StrBytes;
 
 pub use response::ThrottleTime;
 
@@ -32,7 +31,7 @@ use klamm_protocol::header::RequestHeader;
 #[derive(Clone)]
 struct Limited {
     session: Arc<Session>,
-    client_id: Option<StrBytes>,
+    client_id: Option<Arc<str>>,
 }
 
 impl Limited {
@@ -40,7 +39,8 @@ impl Limited {
         let is_limited = session.broker.quotas.is_set() && session.node().is_none();
         is_limited.then(|| Self {
             session: session.clone(),
-            client_id: header.client_id.clone(),
+            // A slice would keep the whole request in memory.
+            client_id: header.client_id.as_deref().map(Into::into),
         })
     }
 

@@ -20,6 +20,7 @@ use klamm_protocol::share::{
 use klamm_protocol::share_state::StateResponse;
 use klamm_protocol::streams::{StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse};
 use klamm_protocol::supplement;
+use klamm_protocol::usual::produce::ProduceResponse;
 use klamm_protocol::voters::AlterVoterResponse;
 
 /// A response that may have the field `throttle_time_ms`. Versions without it ignore the value.

@@ -9,6 +9,7 @@
 //! an await. Records are written from the received frame, without a copy.
 
 mod fetching;
+mod large_frames;
 mod streaming;
 mod task;
 
@@ -35,6 +36,7 @@ use klamm_replica::throttle::Throttles;
 /// What this broker copies, from which leader.
 #[derive(Default)]
 pub struct Following {
+    large_frames: large_frames::LargeFrames,
     fetchers: DiskMutex<Fetchers>,
     /// A fetcher may need a task.
     changed: Notify,

@@ -2,7 +2,9 @@
 
 use std::future::{pending, poll_fn};
 use std::io;
+use std::task::ready;
 
+use super::large_frames::Turn;
 use super::task::Task;
 use crate::Broker;
 use klamm_base::memory::Share;
@@ -47,6 +49,7 @@ impl Task {
         let silence = self.options.max_wait + self.broker.peers.silence_limit();
         let timeout = self.timeout().min(silence);
         let mut expires = self.broker.clock.mono() + timeout;
+        let (broker, mut turn) = (self.broker.clone(), Turn::default());
         while !self.is_over {
             if route.is_outdated() {
                 // This is no failure of the leader, which may already answer at its new address.
@@ -56,6 +59,9 @@ impl Task {
             self.apply_and_confirm(&mut duplex);
             let exchange = poll_fn(|cx| {
                 let _ = duplex.poll_send(cx)?;
+                if let Some(size) = duplex.large_frame() {
+                    ready!(turn.poll(&broker.replication.following.large_frames, size, cx));
+                }
                 duplex.poll_receive(cx)
             });
             let received = self.wait(Some(expires), exchange).await.transpose()?;
@@ -65,12 +71,15 @@ impl Task {
                 self.connected();
                 let mut fetcher = self.fetcher.lock();
                 while let Some(frame) = duplex.next_frame(MAX_FRAME)? {
-                    let message = ToFollower::read(frame).map_err(io::Error::other)?;
+                    let message =
+                        ToFollower::read(turn.complete(frame)).map_err(io::Error::other)?;
                     if message == ToFollower::Heartbeat {
                         duplex.release_memory();
                     }
                     fetcher.received(message);
                 }
+            } else if turn.is_waiting() {
+                expires = now + timeout;
             } else if expires <= now {
                 let reason = format!("the leader has sent nothing for {timeout:?}");
                 return Err(io::Error::new(io::ErrorKind::TimedOut, reason));

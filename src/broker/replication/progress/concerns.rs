@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::Broker;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_protocol::node_state::NO_SUCCESSOR;
 use klamm_replica::progress::{Cause, SlowFollowers};
 
 type Troubled = (TopicPartition, Cause);
@@ -14,6 +15,32 @@ pub(super) fn of_partitions(broker: &Broker, led: &[Troubled], followed: &[Troub
     replace(broker, "stalled-partition", stalled);
     let failing = by_cause(broker.id, "cannot append to", followed);
     replace(broker, "failing-replica", failing);
+}
+
+/// `waiting` are the leads whose possible successors are too far behind.
+pub(super) fn of_hand_overs(broker: &Broker, waiting: Vec<TopicPartition>) {
+    let own = broker.id;
+    let concern = waiting.iter().min().map(|first| Concern {
+        problem: format!(
+            "Node {own} cannot hand over {}: no successor catches up with it.",
+            some_partitions(first, waiting.len())
+        ),
+        advice: format!(
+            "Planned changes of these leaders wait, and a stop of node {own} may lose records that were written with acks=1. Check the network and the disks of its followers, or slow the producers down."
+        ),
+    });
+    replace(
+        broker,
+        NO_SUCCESSOR,
+        Vec::from_iter(concern.map(|it| (String::new(), it))),
+    );
+}
+
+fn some_partitions(first: &TopicPartition, count: usize) -> String {
+    match count {
+        1 => first.to_string(),
+        _ => format!("{count} partitions, including {first}"),
+    }
 }
 
 pub(super) fn of_followers(broker: &Broker, unreached: &[BrokerId], followers: &SlowFollowers) {
@@ -62,10 +89,7 @@ fn by_cause(own: BrokerId, fails: &str, partitions: &[Troubled]) -> Vec<(String,
         groups.entry(subject).or_insert((troubled, 0)).1 += 1;
     }
     let concerns = groups.into_iter().map(|(subject, ((name, cause), count))| {
-        let what = match count {
-            1 => name.to_string(),
-            _ => format!("{count} partitions, including {name}"),
-        };
+        let what = some_partitions(name, count);
         let (reason, advice) = match cause {
             Cause::Append(error) => (
                 error.to_string(),

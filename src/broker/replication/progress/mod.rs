@@ -133,6 +133,13 @@ fn review(
     delays.retain(|(id, ..)| image.is_active(*id));
     progress.followers.review(&delays, limits);
     concerns::of_partitions(broker, &led, &followed);
+    let waiting = watch.without_successor(limits).filter_map(|(id, number)| {
+        Some(TopicPartition::new(
+            image.topic_by_id(id)?.name.clone(),
+            number,
+        ))
+    });
+    concerns::of_hand_overs(broker, waiting.collect());
     concerns::of_followers(broker, &progress.unreached, &progress.followers);
     *replication.progress.lock() = progress;
     suspects

@@ -19,6 +19,9 @@ use klamm_network::connection::ClientError;
 /// Time for nodes that are just starting.
 const STARTING: Duration = Duration::from_secs(5);
 
+/// The time that a leader needs to notice that its followers do not catch up after a burst.
+const NOTICING_LAG: Duration = Duration::from_secs(4);
+
 #[derive(Args)]
 #[command(
     after_help = "The exit code is 1 if the cluster has a problem. Partitions that move to other nodes, and topics that the user may not describe, are listed as problems but do not change the exit code. Neither do warnings. For more than 12 nodes, the text is shortened to what needs attention.
@@ -42,7 +45,15 @@ pub struct StatusCommand {
 impl StatusCommand {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         wait_for_a_serving_node(client).await?;
-        let status = judge(&Facts::collect(client).await?);
+        let mut facts = Facts::collect(client).await?;
+        if self
+            .can_stop
+            .is_some_and(|id| facts.is_ahead_of_followers(id))
+        {
+            sleep(NOTICING_LAG).await;
+            facts = Facts::collect(client).await?;
+        }
+        let status = judge(&facts);
         let Some(id) = self.can_stop else {
             format.print(&status, || text::of(&status, self.all))?;
             return verdict(&status);

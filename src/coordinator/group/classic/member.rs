@@ -18,8 +18,8 @@ pub struct Protocol {
     pub metadata: Bytes,
 }
 
-/// The protocols of a JoinGroup in the member's order of preference, without duplicates. Copied, so
-/// that a member does not keep its request in memory.
+/// The protocols of a JoinGroup in the member's order of preference, without duplicates. A member must not
+/// keep its request in memory, so the names are copied. The handler has copied the metadata.
 pub fn protocols(requested: &[JoinGroupRequestProtocol]) -> Vec<Protocol> {
     let mut seen = HashSet::with_capacity(requested.len());
     let distinct = requested
@@ -27,7 +27,7 @@ pub fn protocols(requested: &[JoinGroupRequestProtocol]) -> Vec<Protocol> {
         .filter(|protocol| seen.insert(protocol.name.as_str()));
     let copied = distinct.map(|it| Protocol {
         name: owned(&it.name),
-        metadata: Bytes::copy_from_slice(&it.metadata),
+        metadata: it.metadata.clone(),
     });
     copied.collect()
 }

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::ProduceResponse;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -23,6 +22,7 @@ use klamm_base::ids::{NO_TIMESTAMP, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::validate::Refusal;
+use klamm_protocol::usual::produce::ProduceResponse;
 use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
 use klamm_replica::partition::{
     Acks, MirrorOffsets, Partition, PartitionAppend, check_producer_id,
@@ -82,6 +82,7 @@ impl Produce {
             log_append_time: NO_TIMESTAMP,
             log_start_offset: before.log_start,
             led_since: before.led_since,
+            acks: Acks::All,
             commits_at: None,
         }))
     }

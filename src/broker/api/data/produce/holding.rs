@@ -7,7 +7,6 @@
 
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use tokio::time::timeout_at;
 
 use super::forwarding::patience;
@@ -18,6 +17,7 @@ use crate::api::session::Context;
 use klamm_base::config::mirror::MirrorState;
 use klamm_base::metadata::access::AclOperation::Write;
 use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_protocol::usual::produce::{ProduceRequest, ProduceResponse};
 use klamm_replica::partition::Acks;
 
 /// With `acks=0`. Until then, the node does not notice a producer that has gone.

@@ -13,9 +13,10 @@
 //! Steps:
 //! 1. Verify transactional batches ([`verification`]), or wait for a promotion ([`holding`]). The connection's next
 //!    request waits for this.
-//! 2. Validate each batch, without a lock. One with a schema that this node does not know is tried again
-//!    ([`unknown_schemas`]). The connection's next request waits for this, too.
-//! 3. Append it under the lock of the partition, or send it to the source of a link ([`forwarding`]).
+//! 2. Validate each batch, without a lock.
+//! 3. Append it under the lock of the partition, or send it to the source of a link ([`forwarding`]). A batch with an
+//!    unknown schema, or for a partition that is being handed over, gets a [`second_attempt`]. The connection's next
+//!    request waits for this, too.
 //! 4. Respond: immediately (acks=1), never (acks=0), or after all appends are committed (acks=all).
 //!
 //! The order of appends is fixed before the connection's next request is handled.
@@ -23,24 +24,23 @@
 mod forwarding;
 mod holding;
 mod reporting;
-mod unknown_schemas;
+mod second_attempt;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
-use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use smallvec::SmallVec;
 
 use self::forwarding::Forwarding;
-use self::unknown_schemas::Postponed;
+use self::second_attempt::Postponed;
 use super::produce_response::{add_leader_hints, refuse, refuse_all};
 use super::verification::{self, Place, Proofs};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::doctor::causes::records::{expired, is_expired};
 use klamm_base::ErrorCode;
+use klamm_base::config::topic::TopicConfig;
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::access::AclOperation::Write;
 use klamm_base::metadata::access::AclResourceType::{Topic, TransactionalId};
@@ -48,8 +48,13 @@ use klamm_base::tasks::workers::are_many_waiting;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::batches;
 use klamm_protocol::record::validate::{self, Refusal, Validated};
+use klamm_protocol::usual::produce::{
+    PartitionProduceData, PartitionProduceResponse, ProduceRequest, ProduceResponse,
+    TopicProduceData, TopicProduceResponse,
+};
 use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
 use klamm_replica::disk_queues::DiskWork;
+use klamm_replica::hand_over::Urgency;
 use klamm_replica::manager::HostedTopic;
 use klamm_replica::partition::{Acks, Partition, PartitionAppend};
 use klamm_storage::AppendsTogether;
@@ -65,6 +70,8 @@ const RECORD_ERROR_BYTES: usize = 1024;
 pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
     let acks = match request.acks {
         0 => Acks::None,
+        // The node may be gone before a follower has the records, for example if all nodes stop.
+        1 if cx.broker().replicas.urgency() != Urgency::Patient => Acks::All,
         1 => Acks::Leader,
         -1 => Acks::All,
         _ => {
@@ -181,14 +188,16 @@ fn write_all(
         .sum();
     let together = (batches > 1).then(AppendsTogether::begin);
     let mut postponed = Vec::new();
-    let topics = request.topic_data.into_iter().enumerate();
-    let topics = topics.map(|(place, topic)| produce.write_topic(cx, place, topic, &mut postponed));
-    let response = ProduceResponse::default().with_responses(topics.collect());
+    let mut response = ProduceResponse::default();
+    for (place, topic) in request.topic_data.iter().enumerate() {
+        let rows = produce.write_topic(cx, place, topic, &mut postponed);
+        response.responses.push(rows);
+    }
     drop(together);
     if postponed.is_empty() {
         produce.respond(cx, response)
     } else {
-        unknown_schemas::try_again(cx, produce, postponed, response)
+        second_attempt::try_again(cx, produce, postponed, response)
     }
 }
 
@@ -211,7 +220,7 @@ struct Produce {
 struct Batch<'a> {
     place: Place,
     /// The topic as the request names it.
-    named: (TopicId, &'a TopicName),
+    named: (TopicId, &'a str),
     topic: Option<&'a HostedTopic>,
     data: &'a PartitionProduceData,
 }
@@ -230,6 +239,8 @@ enum Failure {
     Rejected(Refusal),
     /// The batch may be valid, if the schema registry of this node is behind.
     UnknownSchema(Refusal),
+    /// The partition is being handed over.
+    Held,
 }
 
 impl From<Refusal> for Failure {
@@ -243,53 +254,61 @@ impl Produce {
         &mut self,
         cx: &Context,
         place: usize,
-        topic: TopicProduceData,
+        topic: &TopicProduceData,
         postponed: &mut Vec<Postponed>,
     ) -> TopicProduceResponse {
         let by_id = cx.version() >= 13;
-        let hosted = hosted_topic(cx, &topic);
+        let hosted = hosted_topic(cx, topic);
         let name = match &hosted {
             Some(hosted) => Some(&**hosted.name()),
             None if by_id => None,
             None => Some(&**topic.name),
         };
         let is_denied = name.is_some_and(|name| !cx.session.may(Write, Topic, name));
-        let partitions = topic.partition_data.into_iter().enumerate();
-        let partitions = partitions.map(|(at, data)| {
+        let mut response = TopicProduceResponse {
+            name: (!by_id).then(|| match &hosted {
+                Some(hosted) => hosted.name().clone(),
+                None => topic.name.as_str().into(),
+            }),
+            topic_id: topic.topic_id,
+            partition_responses: SmallVec::with_capacity(topic.partition_data.len()),
+        };
+        for (at, data) in topic.partition_data.iter().enumerate() {
             if is_denied {
                 let denial = Refusal::of(ErrorCode::TopicAuthorizationFailed);
-                return self.refusal_row(cx, data.index, denial);
+                let row = self.refusal_row(cx, data.index, denial);
+                response.partition_responses.push(row);
+                continue;
             }
             let batch = Batch {
                 place: (place, at),
                 named: (topic.topic_id, &topic.name),
                 topic: hosted.as_deref(),
-                data: &data,
+                data,
             };
-            match self.write(cx, &batch) {
+            let row = match self.write(cx, &batch) {
                 Ok(appended) => self.finish(cx, &batch, Ok(appended)),
                 Err(Failure::Rejected(refusal)) => self.finish(cx, &batch, Err(refusal)),
-                Err(Failure::UnknownSchema(_)) => {
-                    let (place, topic) = (batch.place, hosted.clone());
-                    postponed.push(Postponed { place, topic, data });
+                Err(failure @ (Failure::UnknownSchema(_) | Failure::Held)) => {
+                    postponed.push(Postponed {
+                        place: batch.place,
+                        topic: hosted.clone(),
+                        data: data.clone(),
+                        has_unknown_schema: matches!(failure, Failure::UnknownSchema(_)),
+                    });
                     PartitionProduceResponse::default()
                 }
-            }
-        });
-        let response =
-            TopicProduceResponse::default().with_partition_responses(partitions.collect());
-        if by_id {
-            response.with_topic_id(topic.topic_id)
-        } else {
-            response.with_name(topic.name)
+            };
+            response.partition_responses.push(row);
         }
+        response
     }
 
     /// Validates and appends a batch. Pass the result to [`Self::finish`].
     fn write(&mut self, cx: &Context, batch: &Batch<'_>) -> Result<Appended, Failure> {
         let (topic, partition) = destination(cx, batch)?;
-        let validated = self.validate(cx, topic, batch)?;
         let config = topic.config();
+        let validated = self.validate(cx, topic, &config, batch)?;
         if let Some(mirror) = config.active_mirror()
             && let Some(forwarded) = self.forward(cx, mirror, &partition, batch)
         {
@@ -307,6 +326,7 @@ impl Produce {
         &mut self,
         cx: &Context,
         topic: &HostedTopic,
+        config: &TopicConfig,
         batch: &Batch<'_>,
     ) -> Result<Validated, Failure> {
         if self.work_bytes >= WORK_MAX_BYTES {
@@ -315,10 +335,9 @@ impl Produce {
             );
             return Err(Refusal::new(ErrorCode::RequestTimedOut, message).into());
         }
-        let config = topic.config();
         let validated = validate::validate_counting(
             batch.data.records.as_ref(),
-            &config,
+            config,
             cx.version(),
             self.now,
             &mut self.work_bytes,
@@ -334,7 +353,7 @@ impl Produce {
                 "the topic validates schemas, but schema.registry.enable is false on its leader";
             return Err(Refusal::new(ErrorCode::InvalidRecord, message).into());
         };
-        (schemas.check)(topic.name(), &config, &validated).map_err(Failure::UnknownSchema)?;
+        (schemas.check)(topic.name(), config, &validated).map_err(Failure::UnknownSchema)?;
         Ok(validated)
     }
 
@@ -343,21 +362,29 @@ impl Produce {
         partition: Arc<Partition>,
         place: Place,
         batch: &Validated,
-    ) -> Result<PartitionAppend, Refusal> {
+    ) -> Result<PartitionAppend, Failure> {
         let mut guard = None;
         if batch.header().is_transactional() {
             if self.transactional_id.is_none() {
-                return Err(Refusal::of(ErrorCode::TransactionalIdAuthorizationFailed));
+                return Err(Refusal::of(ErrorCode::TransactionalIdAuthorizationFailed).into());
             }
             // There is no proof if the transaction is already open in the partition.
             let proof = self.proofs.get(&place).copied();
             guard = proof.transpose().map_err(Refusal::of)?;
         }
-        let appended = partition.append_records_to_leader(batch, guard, self.acks, self.now)?;
+        let appended = match partition.append_records_to_leader(batch, guard, self.acks, self.now) {
+            Err(refusal)
+                if refusal.code == ErrorCode::NotLeaderOrFollower
+                    && partition.is_handing_over() =>
+            {
+                return Err(Failure::Held);
+            }
+            appended => appended?,
+        };
         if let Some(offset) = appended.commits_at {
             let append = Unacknowledged {
                 partition,
-                acks: self.acks,
+                acks: appended.acks,
                 led_since: appended.led_since,
                 offset,
             };
@@ -382,11 +409,14 @@ impl Produce {
                 if records > 0 {
                     metrics.produced(records, bytes);
                 }
-                return PartitionProduceResponse::default()
-                    .with_index(index)
-                    .with_base_offset(appended.first_offset)
-                    .with_log_append_time_ms(appended.log_append_time)
-                    .with_log_start_offset(appended.log_start_offset);
+                return PartitionProduceResponse {
+                    index,
+                    error_code: 0,
+                    base_offset: appended.first_offset,
+                    log_append_time_ms: appended.log_append_time,
+                    log_start_offset: appended.log_start_offset,
+                    details: None,
+                };
             }
             Err(refusal) => refusal,
         };
@@ -405,7 +435,10 @@ impl Produce {
 
     fn refusal_row(&mut self, cx: &Context, index: i32, why: Refusal) -> PartitionProduceResponse {
         self.failed = true;
-        let mut row = PartitionProduceResponse::default().with_index(index);
+        let mut row = PartitionProduceResponse {
+            index,
+            ..Default::default()
+        };
         // Only versions from 8 on have fields for the details. Older clients get only the code.
         refuse(&mut row, why.code, (cx.version() >= 8).then_some(why));
         row
@@ -431,7 +464,7 @@ impl Produce {
         }
         let (session, version, timeout) = (cx.session.clone(), cx.version(), self.timeout);
         let wait = AcknowledgementWait::new(self.waiting);
-        Reply::later(async move {
+        Reply::Detached(Box::pin(async move {
             let is_cut_off = || session.broker.is_cut_off();
             let failures = wait.acknowledged(timeout, is_cut_off).await;
             if failures.is_empty() {
@@ -443,7 +476,7 @@ impl Produce {
             }
             add_leader_hints(&mut response, &session, version);
             response
-        })
+        }))
     }
 }
 

@@ -1,7 +1,5 @@
 //! Reports rejected batches for `klamm doctor`. A producer often logs only an error code, and none with acks=0.
 
-use kafka_protocol::messages::ProduceRequest;
-
 use super::{Batch, Produce, hosted_topic};
 use crate::api::session::{Context, Session};
 use crate::doctor::causes::records::{Rejection, unknown_topic};
@@ -11,11 +9,12 @@ use klamm_base::metadata::access::AclOperation::Write;
 use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::validate::Refusal;
+use klamm_protocol::usual::produce::ProduceRequest;
 use klamm_replica::partition::Acks;
 
 impl Produce {
     pub(super) fn report(&self, cx: &Context, batch: &Batch<'_>, refusal: &Refusal) {
-        let incident = match (batch.topic, batch.named.1.as_str()) {
+        let incident = match (batch.topic, batch.named.1) {
             (Some(topic), _) => {
                 let rejection = Rejection {
                     topic: topic.name(),

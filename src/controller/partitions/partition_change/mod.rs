@@ -1,6 +1,6 @@
 //! Computes every change of a partition's replicas, ISR, ELR and leader (`PartitionChangeBuilder`).
 //!
-//! Order of the steps: complete the reassignment, ELR, election, leader epoch if replicas were
+//! Order of the steps: the leader's hand-over, complete the reassignment, ELR, election, successors, leader epoch if replicas were
 //! removed, ELR fields, ISR, last known ELR, assignment.
 //!
 //! Invariants:
@@ -8,16 +8,20 @@
 //!   [comparison](super::comparison). The winner of an unclean election is marked as recovering
 //! - the ELR and the last known ELR are empty whenever the leader may commit records: they would not get
 //!   them. So the minimum ISR is the one that the leader uses
+//! - a running leader is replaced only at its own request ([`hand_over`])
 //! - a drained broker leads only if no other replica in the ISR or ELR may lead and has room. So
 //!   any change of a partition passes its lead on as soon as that is possible
 //! - a reassignment drops replicas only when one that stays has every committed record on its disk
 //! - without ELR, the ISR never becomes empty
 //! - a change without effect writes no record
 
+mod hand_over;
+
 use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
+pub use self::hand_over::LeaderState;
 use klamm_base::config::replicas::MinIsr;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicId};
@@ -67,8 +71,11 @@ pub struct PartitionChangeBuilder<'a> {
     drained: &'a BTreeSet<BrokerId>,
     has_follower_reads: bool,
     awaits_flush: bool,
-    /// The reassignment waits only for the flush of a leader that stays.
+    /// The reassignment waits only for a leader that stays, and for its flush.
     needs_staying_leader: bool,
+    leader_state: LeaderState,
+    /// The replica to which the leader asks to hand over.
+    caught_up: Option<BrokerId>,
 }
 
 impl<'a> PartitionChangeBuilder<'a> {
@@ -114,6 +121,8 @@ impl<'a> PartitionChangeBuilder<'a> {
             has_follower_reads: false,
             awaits_flush: false,
             needs_staying_leader: false,
+            leader_state: LeaderState::Replaceable,
+            caught_up: None,
         }
     }
 
@@ -198,8 +207,10 @@ impl<'a> PartitionChangeBuilder<'a> {
             ..Default::default()
         };
         self.complete_reassignment();
+        let planned = self.plan_leader();
         self.populate_elr();
-        self.elect(&mut change);
+        self.elect(planned, &mut change);
+        self.set_successors(&mut change);
         // The leader must learn that it has fewer followers. A record with a leader raises the
         // leader epoch.
         if change.leader.is_none()
@@ -260,7 +271,9 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
         // A replica flushes its log before it joins the ISR.
         let joins = |r: &BrokerId| is_new(r) && !self.partition.isr.contains(r);
-        if self.awaits_flush && !self.removing.is_empty() && !isr.iter().any(joins) {
+        let awaits_flush = self.awaits_flush && !self.removing.is_empty() && !isr.iter().any(joins);
+        let awaits_hand_over = self.leader_runs() && self.removing.contains(&self.partition.leader);
+        if awaits_flush || awaits_hand_over {
             self.needs_staying_leader = isr.iter().any(|r| (self.acceptable)(*r));
             return;
         }
@@ -371,8 +384,15 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
     }
 
-    fn elect(&mut self, change: &mut PartitionChange) {
-        let Elected { leader, unclean } = self.choose();
+    /// Only a partition without a `planned` leader needs an election.
+    fn elect(&mut self, planned: Option<BrokerId>, change: &mut PartitionChange) {
+        let Elected { leader, unclean } = match planned {
+            Some(leader) => Elected {
+                leader,
+                unclean: false,
+            },
+            None => self.choose(),
+        };
         if leader == self.partition.leader {
             return;
         }
