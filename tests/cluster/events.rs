@@ -72,7 +72,12 @@ fn events_outlive_their_controller_and_need_no_new_one() {
     wait_for_event(
         &cluster,
         " --topic orders",
-        &["The leader changed", "a node was resumed"],
+        &["A hand-over", "a node was resumed"],
+    );
+    wait_for_event(
+        &cluster,
+        " --topic orders",
+        &["The leader changed", "the preferred replica has caught up"],
     );
 
     cluster.nodes[controller].kill();

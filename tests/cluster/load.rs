@@ -1,5 +1,6 @@
 //! A steady producer, and the check that a topic has exactly what it sent.
 
+use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -63,11 +64,25 @@ pub struct Load {
 
 impl Load {
     pub fn start(cluster: &Cluster, topic: &'static str, partitions: i32) -> Self {
+        Self::start_with(cluster, topic, partitions, ("enable.idempotence", "true"))
+    }
+
+    /// End it with [`finish_without_order`](Self::finish_without_order).
+    pub fn start_with_acks_1(cluster: &Cluster, topic: &'static str, partitions: i32) -> Self {
+        Self::start_with(cluster, topic, partitions, ("acks", "1"))
+    }
+
+    fn start_with(
+        cluster: &Cluster,
+        topic: &'static str,
+        partitions: i32,
+        (key, value): (&str, &str),
+    ) -> Self {
         let (deliveries, stop) = (Deliveries::default(), Arc::new(AtomicBool::new(false)));
         let mut config = ClientConfig::new();
         config
             .set("bootstrap.servers", cluster.bootstrap())
-            .set("enable.idempotence", "true")
+            .set(key, value)
             .set("linger.ms", "1")
             .set("message.timeout.ms", PATIENCE.as_millis().to_string())
             // A paused broker keeps its connections.
@@ -150,6 +165,20 @@ impl Load {
     /// its acknowledged offset.
     pub fn finish(self, cluster: &Cluster) {
         self.finish_after(cluster, 0)
+    }
+
+    /// Stops, and asserts that every acknowledged record is in the topic.
+    pub fn finish_without_order(self, cluster: &Cluster) {
+        self.stop.store(true, Ordering::Relaxed);
+        self.producing.join().expect("the producer does not panic");
+        let acknowledged = self.deliveries.acknowledged.lock().unwrap();
+        cluster.wait_for("all acknowledged records", || {
+            let words = ["consume", self.topic, "--from-beginning", "--exit-at-end"];
+            let read = String::from_utf8(cluster.klamm(&words, "").stdout).unwrap();
+            let found: HashSet<u64> = read.lines().map(|it| it.parse().unwrap()).collect();
+            let mut numbers = acknowledged.iter().map(|it| it.number);
+            numbers.all(|it| found.contains(&it)).then_some(())
+        });
     }
 
     /// As [`finish`](Self::finish), for a topic whose partitions already had `first` records each.

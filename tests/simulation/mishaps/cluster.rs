@@ -40,6 +40,10 @@ const SMALL_WINDOWS: [&str; 2] = [
     "replica.fetch.max.bytes=512",
     "replica.fetch.response.max.bytes=4096",
 ];
+const LITTLE_MEMORY: [&str; 2] = [
+    "queued.max.request.bytes=1048576",
+    "socket.request.max.bytes=1048576",
+];
 /// For [`Plan::interval`]. Upkeep is frequent, so that it meets the mishaps.
 const UPKEEP: [(&str, u64); 4] = [
     ("replica.high.watermark.checkpoint.interval.ms", 1000),
@@ -146,6 +150,9 @@ impl Cluster {
         }
         if self.plan.has_slow_links {
             settings.extend(SMALL_WINDOWS.map(String::from));
+        }
+        if self.plan.has(Workload::LargeRequests) {
+            settings.extend(LITTLE_MEMORY.map(String::from));
         }
         let interval = |(name, ms)| format!("{name}={}", self.plan.interval(ms));
         settings.extend(UPKEEP.map(interval));

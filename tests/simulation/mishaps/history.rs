@@ -20,6 +20,9 @@ pub const DAY: Duration = Duration::from_hours(24);
 /// The default retention of records, offsets and transactional ids.
 pub const WEEK: Duration = Duration::from_hours(7 * 24);
 
+/// The longest time until the followers of a healthy cluster have a record.
+const COPY_TIME: Duration = Duration::from_secs(2);
+
 #[derive(Clone, Debug, Default)]
 pub struct History {
     pub writes: Vec<Write>,
@@ -38,6 +41,8 @@ pub struct History {
     pub deliveries: Vec<Delivery>,
     /// In the order of their times.
     pub events: Vec<(Time, Event)>,
+    /// From each failure until the cluster had healed, if it has.
+    pub failures: Vec<Span>,
     /// When the clients had stopped and all transactions had ended.
     pub finished: Time,
     /// The end of the last days that the clocks have skipped.
@@ -75,6 +80,14 @@ impl History {
     pub fn has_expired(&self, id: RecordId) -> bool {
         let write = &self.writes[id];
         write.partition.0 != Topic::Compacted && self.is_older(write.span.from, WEEK)
+    }
+
+    /// Whether a failure may have come before the followers had copied a record that was acknowledged at this time.
+    pub fn has_failure_near(&self, acknowledged: Time) -> bool {
+        self.failures.iter().any(|failure| {
+            failure.from <= acknowledged + COPY_TIME
+                && failure.until.is_none_or(|healed| acknowledged <= healed)
+        })
     }
 
     pub fn awaits_delivery(&self, id: RecordId) -> bool {

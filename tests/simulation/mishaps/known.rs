@@ -67,6 +67,16 @@ fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
     vec![
         (Bug::LateMarker, WRONG_OUTCOME, late_markers()),
         (
+            Bug::EarlyHandOver,
+            Expected(&["quick-0 *record * is missing"]),
+            maintenance(),
+        ),
+        (
+            Bug::PartialReservation,
+            Expected(&["all clients are served: *does not answer Produce"]),
+            plan(1, Auto, &[LargeRequests], &[&[Wait(5000), Serve]]),
+        ),
+        (
             Bug::DeadConnectionKept,
             Expected(&["Serve: *all clients are served: Transactions *ConcurrentTransactions"]),
             dead_connections(),
@@ -563,6 +573,22 @@ pub fn stalls() -> Vec<Plan> {
         with_remote_markers(&[&markers]),
         plan(3, Flush::Auto, &[], &[&records]),
     ]
+}
+
+/// Each kind of planned change of the leader, while records with `acks=1` take a while to reach the followers.
+pub fn maintenance() -> Plan {
+    let aim = Aim(Target::Leader(Topic::Quick));
+    let steps: [&[Step]; 4] = [
+        &[aim, Stop(0), Wait(200), Heal, Lead(0)],
+        &[aim, Begin(Operation::Drain, 0), Wait(500), Heal],
+        &[aim, Relocate(1), AwaitMoves, Heal],
+        &[aim, Crowd(1), AwaitMoves, Heal, Lead(2)],
+    ];
+    Plan {
+        has_slow_links: true,
+        replicas: 3,
+        ..plan(4, Flush::Auto, &[Workload::QuickWrites], &steps)
+    }
 }
 
 /// The only replica loses power at each stage of a raise to three replicas.

@@ -249,6 +249,11 @@ fn transactions_survive_late_markers_and_dead_connections() {
 }
 
 #[test]
+fn maintenance_loses_no_record_of_a_producer_with_acks_1() {
+    assert_all_pass(&[known::maintenance()]);
+}
+
+#[test]
 fn status_reports_stalled_transactions_and_partitions() {
     assert_all_pass(&known::stalls());
 }

@@ -141,6 +141,7 @@ impl Plan {
             Workload::ShareGroup => Some(Topic::Queue),
             Workload::Application => Some(Topic::Output),
             Workload::ForwardedWrites => Some(Topic::Forwarded),
+            Workload::QuickWrites => Some(Topic::Quick),
             _ => None,
         };
         let recreates = self.steps.contains(&Step::Link(LinkStep::RecreateTopic));
@@ -187,6 +188,10 @@ pub enum Workload {
     Backup,
     /// The same, and uploaded records soon leave the disks, unless they are compacted.
     Tiering,
+    /// A producer with `acks=1` hardly pauses. Only a failure excuses a loss of its records.
+    QuickWrites,
+    /// Some produce requests are so large that they arrive in pieces, and the nodes have memory for only a few.
+    LargeRequests,
 }
 
 impl Workload {
@@ -212,6 +217,7 @@ pub enum Topic {
     Output,
     Forwarded,
     Recreated,
+    Quick,
     Offsets,
     TransactionState,
 }
@@ -227,6 +233,7 @@ impl Topic {
             Self::Output => "output",
             Self::Forwarded => "forwarded",
             Self::Recreated => "recreated",
+            Self::Quick => "quick",
             Self::Offsets => "__consumer_offsets",
             Self::TransactionState => "__transaction_state",
         }
@@ -446,6 +453,18 @@ pub enum Step {
     Rehearse,
     /// All machines are lost, and new ones get the cluster from its backup.
     Restore,
+}
+
+impl Step {
+    /// Whether the step is ordinary maintenance, or only waits. A stop is that only if all other nodes are in sync.
+    pub fn is_planned(self) -> bool {
+        use Step::*;
+        matches!(self, Aim(_) | Wait(_) | Linger(_) | AwaitUpkeep(_) | Serve | Heal | WriteBack)
+            || matches!(self, Start(_) | Resume(_) | Stop(_) | Join | Begin(..) | Lead(_))
+            || matches!(self, Reassign | Replicate | Crowd(_) | Relocate(_) | AwaitMoves)
+            // A slow disk is no failure.
+            || matches!(self, SlowDown(_))
+    }
 }
 
 /// A cluster, by its role at the start of the run.

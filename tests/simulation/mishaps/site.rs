@@ -10,7 +10,7 @@ use super::backup;
 use super::clients::admin::Assignment;
 use super::clients::{Clients, admin, records, status};
 use super::cluster::Cluster;
-use super::history::{DAY, Event, Loss, Time};
+use super::history::{DAY, Event, Loss, Span, Time};
 use super::inspection::{Topics, inspect};
 use super::machine::Machine;
 use super::network::Scope;
@@ -41,6 +41,8 @@ pub struct Site {
     snapshots: BTreeMap<usize, (Time, SimulatedDisk)>,
     /// After the last `Heal` or `AwaitMoves`.
     assignment: Assignment,
+    /// A node has stopped since the last `Heal`.
+    has_stopped: bool,
 }
 
 impl Site {
@@ -52,6 +54,7 @@ impl Site {
             first: 0,
             snapshots: BTreeMap::new(),
             assignment: Assignment::new(),
+            has_stopped: false,
         }
     }
 
@@ -119,8 +122,24 @@ impl Site {
         self.cluster.record(Event::Harm(self.id(nth), loss));
     }
 
+    /// `klamm cluster status --can-stop` would not permit a second stop, so that counts as a failure.
+    fn note_failure(&mut self, step: Step) {
+        let is_second_stop =
+            matches!(step, Step::Stop(_)) && std::mem::replace(&mut self.has_stopped, true);
+        if is_second_stop || !step.is_planned() {
+            let failure = Span::begun(self.now());
+            self.cluster
+                .operator
+                .recorder
+                .history()
+                .failures
+                .push(failure);
+        }
+    }
+
     pub async fn take(&mut self, step: Step) -> Result<(), String> {
         let mut random = Random(self.random.number());
+        self.note_failure(step);
         match step {
             Step::Aim(target) => {
                 self.first = self.find(target).await? as usize - 1;
@@ -391,6 +410,11 @@ impl Site {
         let Cluster {
             operator, patience, ..
         } = &mut self.cluster;
+        self.has_stopped = false;
+        let now = operator.recorder.now();
+        for failure in &mut operator.recorder.history().failures {
+            failure.until.get_or_insert(now);
+        }
         let settled = (whole, Event::Settled);
         operator.recorder.history().events.push(settled);
         let read = async || operator.wire.metadata(operator.wire.view.any()).await;

@@ -29,6 +29,7 @@ use klamm_protocol::record::owned::{DecodedBatch, decode};
 
 /// Groups commit their offsets for this partition.
 pub const COMMITTED: Partition = Partition(Topic::Plain, 0);
+const PADDING_TAG: i32 = 77;
 pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
 /// Longer than an outage, so that only producers and skipped days end transactions.
@@ -70,6 +71,8 @@ pub enum Isolation {
 pub struct Batch {
     pub partition: Partition,
     pub ids: std::ops::Range<RecordId>,
+    /// Its requests have this many further bytes, in a field that nodes ignore. So the logs stay short.
+    pub padding: usize,
     bytes: Bytes,
 }
 
@@ -82,7 +85,9 @@ impl Batch {
         let topic = TopicProduceData::default()
             .with_name(topic_name(topic.name()))
             .with_partition_data(vec![partition]);
+        let padding = (self.padding > 0).then(|| (PADDING_TAG, vec![0; self.padding].into()));
         ProduceRequest::default()
+            .with_unknown_tagged_fields(padding.into_iter().collect())
             .with_acks(acks)
             .with_timeout_ms(10_000)
             .with_topic_data(vec![topic])
@@ -192,6 +197,7 @@ impl Client {
         Batch {
             partition,
             ids,
+            padding: 0,
             bytes: builder.build(),
         }
     }
@@ -204,7 +210,12 @@ impl Client {
         transactional_id: Option<&str>,
     ) -> Attempt<Offset> {
         let transactional_id = transactional_id.map(|id| text(id).into());
-        let request = batch.request(-1).with_transactional_id(transactional_id);
+        let acks = if batch.partition.0 == Topic::Quick {
+            1
+        } else {
+            -1
+        };
+        let request = batch.request(acks).with_transactional_id(transactional_id);
         let asking = self.wire.ask_leader(batch.partition, version, &request);
         let response = asking.await?;
         let result = &response.responses[0].partition_responses[0];

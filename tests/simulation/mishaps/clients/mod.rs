@@ -91,7 +91,7 @@ impl Clients {
         for partition in plan.topics().into_iter().flat_map(Topic::partitions) {
             if !matches!(
                 partition.0,
-                Topic::Ledger | Topic::Output | Topic::Forwarded
+                Topic::Ledger | Topic::Output | Topic::Forwarded | Topic::Quick
             ) {
                 clients.add_producer(plan, partition);
             }
@@ -117,6 +117,7 @@ impl Clients {
     fn add_producer(&mut self, plan: &Plan, partition: Partition) {
         let mut producer = IdempotentProducer::new(partition);
         producer.has_large_batches = partition.0 == Topic::Plain && plan.has_large_batches();
+        producer.has_large_requests = plan.has(Workload::LargeRequests);
         let writes_jobs = partition.0 == Topic::Queue && plan.has(Workload::Jobs);
         let round = async move |client: &mut Client| {
             client.writes_jobs = writes_jobs;
@@ -171,7 +172,9 @@ impl Clients {
             Workload::FollowerReads
             | Workload::Bursts
             | Workload::LongTransactions
+            | Workload::LargeRequests
             | Workload::ForwardedWrites => {}
+            Workload::QuickWrites => self.add(name, 20, records::write_quickly),
             Workload::Application => {
                 let mut application = Application::new(plan);
                 let round = async move |client: &mut Client| application.round(client).await;

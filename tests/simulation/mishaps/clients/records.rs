@@ -24,6 +24,8 @@ const BATCHES_OF_LONG_SEGMENT: usize = 1_050;
 const REQUESTS_IN_FLIGHT: usize = 50;
 /// This many records do not fit into one packet.
 const LARGE_BATCH: usize = 25;
+/// The largest is more than a socket takes at once, and more than its part of a node's memory.
+const PADDINGS: [usize; 4] = [20 << 10, 100 << 10, 200 << 10, 600 << 10];
 
 pub struct IdempotentProducer {
     partition: Partition,
@@ -32,6 +34,7 @@ pub struct IdempotentProducer {
     pending: Option<Batch>,
     batches: u64,
     pub has_large_batches: bool,
+    pub has_large_requests: bool,
 }
 
 impl IdempotentProducer {
@@ -42,6 +45,7 @@ impl IdempotentProducer {
             pending: None,
             batches: 0,
             has_large_batches: false,
+            has_large_requests: false,
         }
     }
 
@@ -73,7 +77,11 @@ impl IdempotentProducer {
                 1 + client.random.below(3) as usize
             };
             let keys = self.next_keys(count);
-            client.batch(self.partition, producer, None, &keys)
+            let mut batch = client.batch(self.partition, producer, None, &keys);
+            if self.has_large_requests && client.random.chance(4) {
+                batch.padding = client.random.pick(&PADDINGS);
+            }
+            batch
         });
         let (first, produced) = (batch.ids.start, client.produce(&batch, 11, None).await);
         if let Err(Failure::Refused(_, code)) = &produced
@@ -114,6 +122,12 @@ impl IdempotentProducer {
         let keys = [Key::Set(self.batches)].into_iter().chain(end);
         keys.map(Some).collect()
     }
+}
+
+/// Writes one record with `acks=1`, and does not retry it.
+pub async fn write_quickly(client: &mut Client) -> Attempt<()> {
+    let batch = client.batch(Partition(Topic::Quick, 0), Producer::NONE, None, &[None]);
+    client.produce(&batch, 11, None).await.map(drop)
 }
 
 pub async fn consume(

@@ -173,6 +173,20 @@ impl Mishap {
             && !self.disturbs_the_store()
     }
 
+    /// Whether it changes leaders without a failure, at least sometimes.
+    pub(super) fn is_maintenance(self) -> bool {
+        matches!(
+            self,
+            Stop | RollingRestart
+                | Reassignment
+                | Rebalance
+                | Drain
+                | Emptying
+                | Relocation
+                | Removal
+        )
+    }
+
     pub(super) fn is_partial_network_failure(self) -> bool {
         matches!(
             self,

@@ -93,6 +93,12 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
         workloads.retain(|it| *it != Workload::Transactions);
         workloads.extend([Workload::Transactions, Workload::LongTransactions]);
     }
+    if nodes > 1 && !has_bucket(seed) && seed.is_multiple_of(3) {
+        workloads.push(Workload::QuickWrites);
+    }
+    if seed % 5 == 2 {
+        workloads.push(Workload::LargeRequests);
+    }
     let mut generator = Generator {
         plan: Plan {
             seed,
@@ -127,6 +133,10 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Generator {
         // Until the first records have left the disks.
         let ms = 500 + generator.random.below(1000);
         generator.add([Step::AwaitUpkeep(ms)]);
+    }
+    if generator.plan.has(Workload::QuickWrites) && !is_about_network(seed) {
+        let favoured = possible.iter().copied().filter(|it| it.is_maintenance());
+        possible.extend(favoured.collect::<Vec<_>>().repeat(5));
     }
     // With few kinds, a mishap often meets what the same one has left behind.
     let kinds = generator.random.pick(&[2, 3, 5, 20]).min(possible.len());

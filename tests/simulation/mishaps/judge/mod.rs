@@ -101,6 +101,12 @@ impl<'a> Judge<'a> {
     /// The offset of a confirmed record that must not be lost.
     fn promised_offset(&self, id: RecordId) -> Option<Offset> {
         let (offset, confirmed) = self.confirmed(id)?;
+        // Without a failure, no acknowledged record is lost. With `acks=1`, that is the only promise.
+        if self.history.writes[id].partition.0 == Topic::Quick
+            && self.history.has_failure_near(confirmed)
+        {
+            return None;
+        }
         let span = Span {
             from: self.history.writes[id].span.from,
             until: Some(confirmed),

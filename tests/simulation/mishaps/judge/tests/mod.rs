@@ -374,3 +374,14 @@ fn only_a_retry_after_a_skipped_day_may_repeat_a_record() {
     history.writes[2].span.until = Some(DAY * 2);
     assert_accepted(&history);
 }
+
+#[test]
+fn record_with_acks_1_may_be_lost_only_near_a_failure() {
+    let mut history = history(Topic::Quick);
+    lose(&mut history, 2);
+    assert_reported(&history, "is missing at 2");
+    history.failures = vec![span(50)];
+    assert_reported(&history, "is missing at 2");
+    history.failures = vec![span(2)];
+    assert_accepted(&history);
+}

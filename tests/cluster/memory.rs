@@ -1,0 +1,132 @@
+//! Full request memory slows clients down, and stops nothing.
+
+use std::io::Write;
+use std::net::TcpStream;
+
+use kafka_protocol::messages::ProduceRequest;
+
+use crate::support::cluster::Cluster;
+use crate::support::everyday::{batch, produce_request};
+use crate::support::node::request_frame;
+use crate::support::process::Launch;
+
+const SMALL_POOL: [&str; 3] = [
+    "queued.max.request.bytes=8388608",
+    "socket.request.max.bytes=4000000",
+    "message.max.bytes=3500000",
+];
+
+fn produce(bytes: usize, acks: i16) -> ProduceRequest {
+    produce_request("orders", 0, acks, batch(&[&vec![b'x'; bytes]]))
+}
+
+fn with_length(request: &ProduceRequest) -> Vec<u8> {
+    let frame = request_frame(1, 9, request).unwrap();
+    [&(frame.len() as u32).to_be_bytes()[..], &frame].concat()
+}
+
+fn single_node(settings: &[&str]) -> Cluster {
+    let cluster = Cluster::of(Launch::with(settings).in_memory().start());
+    cluster.create_topic(0, "orders", 1, 1);
+    cluster
+}
+
+#[test]
+fn large_requests_that_arrive_in_pieces_do_not_block_each_other() {
+    let cluster = single_node(&SMALL_POOL);
+    let request = with_length(&produce(3_000_000, 1));
+    let (beginning, rest) = request.split_at(20_000);
+    let connect = |_| {
+        let mut socket = TcpStream::connect(cluster.nodes[0].address()).unwrap();
+        socket.write_all(beginning).unwrap();
+        socket
+    };
+    let sockets = Vec::from_iter((0..16).map(connect));
+    std::thread::scope(|threads| {
+        for mut socket in &sockets {
+            threads.spawn(move || {
+                rest.chunks(1400)
+                    .for_each(|it| socket.write_all(it).unwrap())
+            });
+        }
+    });
+    cluster.wait_for("all records", || {
+        let fetched = cluster.connect(0).try_fetch("orders", 0, 0, 1).ok()?;
+        (fetched.high_watermark == 16).then_some(())
+    });
+}
+
+#[test]
+fn writes_that_wait_for_a_follower_keep_no_memory() {
+    let cluster = Cluster::start(
+        3,
+        &[&SMALL_POOL[..], &["broker.session.timeout.ms=60000"]].concat(),
+    );
+    cluster.runs("topic create orders --replica-assignment 1:2:3");
+    cluster.write("orders", 1);
+    cluster.nodes[2].pause();
+    let frame = request_frame(1, 9, &produce(900_000, -1)).unwrap();
+    let mut writers = Vec::from_iter((0..20).map(|_| cluster.connect(0)));
+    writers
+        .iter_mut()
+        .for_each(|it| it.send_frame(&frame).unwrap());
+    let log = cluster.nodes[1]
+        .log_of("orders", 0)
+        .join("00000000000000000000.log");
+    cluster.wait_for("all records at the other follower", || {
+        (log.metadata().ok()?.len() > 20 * 900_000).then_some(())
+    });
+    cluster.nodes[2].resume();
+    writers
+        .iter_mut()
+        .for_each(|it| drop(it.receive_frame().unwrap()));
+    cluster.wait_for_records("orders", 21);
+}
+
+#[test]
+fn requests_that_never_arrive_starve_no_smaller_ones_and_show_in_the_status() {
+    let cluster = single_node(&SMALL_POOL);
+    let request = with_length(&produce(3_000_000, 1));
+    let announce = |_| {
+        let mut socket = TcpStream::connect(cluster.nodes[0].address()).unwrap();
+        socket.write_all(&request[..20_000]).unwrap();
+        socket
+    };
+    let sockets = Vec::from_iter((0..50).map(announce));
+    for bytes in [100, 100_000, 900_000] {
+        let response = cluster.connect(0).call(9, &produce(bytes, 1));
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    }
+    cluster.wait_for_status("have had to wait for memory");
+    drop(sockets);
+    cluster.wait_for("a healthy node", || {
+        cluster
+            .klamm(&["cluster", "status"], "")
+            .status
+            .success()
+            .then_some(())
+    });
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn no_node_keeps_copies_of_a_large_record() {
+    const RECORD: usize = 40_000_000;
+    let cluster = Cluster::start(3, &["message.max.bytes=50000000"]);
+    cluster.runs("topic create orders --replica-assignment 1:2:3");
+    cluster.write("orders", 1);
+    let before = Vec::from_iter(cluster.nodes.iter().map(|it| it.reset_peak_memory()));
+    let (mut client, request) = (cluster.connect(0), produce(RECORD, -1));
+    for _ in 0..3 {
+        let response = client.call(9, &request);
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    }
+    // The leader's peak includes the mapped segment, which the kernel can drop.
+    for (node, before) in cluster.nodes.iter().zip(before).skip(1) {
+        let grown = node.peak_memory() - before;
+        assert!(grown < 2 * RECORD as u64, "{grown} bytes");
+    }
+    cluster.wait_for("free memory at the leader", || {
+        (cluster.nodes[0].memory() < RECORD as u64).then_some(())
+    });
+}
