@@ -146,7 +146,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has no memory left for requests"
-          description: The broker reads no more requests until some are answered. queued.max.request.bytes is the limit.
+          description: Large requests wait until others are handled. queued.max.request.bytes is the limit.
 
       - alert: KlammDescriptorsAlmostUsedUp
         expr: process_open_fds{job="klamm"} / process_max_fds > 0.85
