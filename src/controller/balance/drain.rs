@@ -1,5 +1,5 @@
 //! Drains and resumes nodes. A drained node keeps its replicas and its place in their lists. Every
-//! election avoids it (`partitions/partition_change.rs`), so resuming needs only preferred elections.
+//! election avoids it (`partitions/partition_change/`), so resuming needs only preferred elections.
 
 use crate::Controller;
 use crate::balance_notes::state_record;

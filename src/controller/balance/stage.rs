@@ -75,7 +75,7 @@ impl<'a> Queued<'a> {
         // The removal of a node relies on the earlier moves that take its replicas.
         let is_required = planned.dropped().any(|id| image.balance().is_leaving(id));
         let is_patient = is_waiting && planned.cause.is_balancing() && !is_required;
-        // A partition that gets fewer replicas waits for all that remain (`partition_change.rs`).
+        // A partition that gets fewer replicas waits for all that remain (`partition_change/`).
         let shrinks = !is_waiting && planned.replicas.len() < planned.before.len();
         let is_unfit = move |id: &BrokerId| {
             let is_new = !planned.before.contains(id);

@@ -115,12 +115,21 @@ fn assign(
     } else {
         Election::Online
     };
-    records.extend(scope.change(index, partition, active, |b| {
+    let assignment = scope.change(index, partition, active, |b| {
         b.election(election)
             .directory(broker.id, directory)
             .incomplete(is_new.then_some(broker.id))
             .isr(isr)
-    }));
+    });
+    // The replica has caught up on its new disk before this report. Only now can it be a successor.
+    let has_joined = is_new && partition.has_leader() && partition.isr.contains(&broker.id);
+    let successors = match &assignment {
+        Some(MetadataRecord::PartitionChange(change)) if has_joined && !offline => {
+            scope.change(index, &partition.merge(change), active, |b| b)
+        }
+        _ => None,
+    };
+    records.extend(assignment.into_iter().chain(successors));
     Ok(())
 }
 
@@ -220,6 +229,23 @@ mod tests {
             "1@2 [1] []/[] 3",
             "no other replica could have the records"
         );
+    }
+
+    #[test]
+    fn replica_that_has_caught_up_on_a_new_disk_becomes_a_successor_with_its_assignment() {
+        let mut world = World::new(&[1, 2]);
+        let topic_id = world.create_on("t", &[&[1, 2]]);
+        let moving = klamm_base::metadata::PartitionChange {
+            topic_id,
+            removing: Some([1][..].into()),
+            directories: Some([501, 700].map(Uuid::from_u128).into_iter().collect()),
+            ..Default::default()
+        };
+        let moving = MetadataRecord::PartitionChange(Box::new(moving));
+        world.take(Decision::atomic(vec![moving], ()));
+        assert_eq!(assign(&mut world, 2, 502, topic_id, 0), 0);
+        let partition = &world.image.topic("t").unwrap().partitions[0];
+        assert_eq!(partition.successors(), [2]);
     }
 
     #[test]
