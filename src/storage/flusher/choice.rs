@@ -18,9 +18,9 @@ const WINDOW: Duration = Duration::from_millis(500);
 /// A trial ends after this time if it costs twice as much.
 const SHORTEST_TRIAL: Duration = Duration::from_millis(200);
 
-/// The time between two trials doubles while they fail.
-const FIRST_PAUSE: Duration = Duration::from_secs(4);
-const LONGEST_PAUSE: Duration = Duration::from_secs(64);
+/// The pause between trials is so long that they cost this share of the time, and at least [`SHORTEST_PAUSE`].
+const TRIALS_SHARE: f64 = 0.01;
+const SHORTEST_PAUSE: Duration = Duration::from_secs(4);
 
 /// A trial succeeds below this share of the usual cost.
 const WINNING_SHARE: f64 = 0.95;
@@ -48,7 +48,6 @@ pub(super) struct Choice {
     window_began: Instant,
     last_round: Instant,
     next_trial: Instant,
-    pause: Duration,
 }
 
 impl Choice {
@@ -60,7 +59,6 @@ impl Choice {
             window_began: now,
             last_round: now,
             next_trial: now,
-            pause: FIRST_PAUSE,
         }
     }
 
@@ -94,15 +92,17 @@ impl Choice {
 
     fn judge(&mut self, window: Work, span: Duration, now: Instant) {
         if let Some(usual) = self.to_beat.take() {
-            if window.cost() < WINNING_SHARE * usual {
+            let tried = window.cost();
+            if tried < WINNING_SHARE * usual {
                 self.prefers_segments = !self.prefers_segments;
-                self.pause = FIRST_PAUSE;
             }
-            self.next_trial = now + self.pause;
-            self.pause = (2 * self.pause).min(LONGEST_PAUSE);
+            let wasted = WINDOW.mul_f64(1.0 - tried.min(usual) / tried.max(usual));
+            self.next_trial = now + wasted.div_f64(TRIALS_SHARE).max(SHORTEST_PAUSE);
         } else if window.took < span / 2 || window.bytes < window.parts * SMALL_PART {
             // With time to spare, the journal acknowledges sooner.
-            self.prefers_segments = false;
+            if std::mem::take(&mut self.prefers_segments) {
+                self.next_trial = now;
+            }
         } else if now >= self.next_trial {
             self.to_beat = Some(window.cost());
         }
@@ -162,6 +162,15 @@ mod tests {
         let share = journal_share(choice, &CLOUD, 64 << 10, Duration::ZERO);
         assert!(share < 0.05, "{share} is written twice on a cloud volume");
 
+        // A lull ends the choice, but not for long.
+        while choice.prefers_segments {
+            choice.record(
+                Work::default(),
+                choice.last_round + Duration::from_millis(10),
+            );
+        }
+        assert!(choice.next_trial <= choice.last_round);
+
         journal_share(choice, &LOCAL, 64 << 10, Duration::ZERO);
         let share = journal_share(choice, &LOCAL, 64 << 10, Duration::ZERO);
         assert!(share > 0.97, "only {share} once the disk is fast");
@@ -171,7 +180,7 @@ mod tests {
     fn small_parts_and_disks_with_time_to_spare_get_no_trial() {
         let choice = &mut Choice::new(Instant::now());
         assert_eq!(journal_share(choice, &CLOUD, 1000, Duration::ZERO), 1.0);
-        assert!(choice.to_beat.is_none() && choice.pause == FIRST_PAUSE);
+        assert!(choice.last_round - choice.next_trial >= Duration::from_secs(60));
 
         let choice = &mut Choice::new(Instant::now());
         let idle = Duration::from_millis(50);
