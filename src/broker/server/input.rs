@@ -200,6 +200,7 @@ impl Input {
             is_proven: self.is_proven(),
         };
         if self.queued.is_none()
+            && !has_bug(Bug::PartialReservation)
             && let Some(reserved) = self.memory.try_reserve(claim)
         {
             self.reserved = Some(reserved);

@@ -5,6 +5,7 @@
 //! preferred election has no other trace in the metadata.
 
 use super::{Election, PartitionChangeBuilder};
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, NO_LEADER};
 use klamm_base::metadata::{PartitionChange, Replicas};
 
@@ -41,6 +42,12 @@ impl PartitionChangeBuilder<'_> {
             return None;
         }
         let present = self.partition.leader;
+        if has_bug(Bug::DrainElectsAnyReplica) && self.drained.contains(&present) {
+            let is_behind = |r: &&BrokerId| !self.isr.contains(r) && (self.acceptable)(**r);
+            if let Some(behind) = self.replicas.iter().find(is_behind) {
+                return Some(*behind);
+            }
+        }
         let successors = self.successors_of(present);
         let is_stopping = self.leader_state == LeaderState::Stopping;
         // A stop that must go on takes the most complete follower, even a drained one.

@@ -272,7 +272,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         // A replica flushes its log before it joins the ISR.
         let joins = |r: &BrokerId| is_new(r) && !self.partition.isr.contains(r);
         let awaits_flush = self.awaits_flush && !self.removing.is_empty() && !isr.iter().any(joins);
-        let awaits_hand_over = self.leader_runs() && self.removing.contains(&self.partition.leader);
+        // The next leader flushes, too, which would hide that bug.
+        let awaits_hand_over = self.leader_runs()
+            && self.removing.contains(&self.partition.leader)
+            && !has_bug(Bug::UnsyncedNewReplica);
         if awaits_flush || awaits_hand_over {
             self.needs_staying_leader = isr.iter().any(|r| (self.acceptable)(*r));
             return;
@@ -334,12 +337,6 @@ impl<'a> PartitionChangeBuilder<'a> {
             leader,
             unclean: false,
         };
-        if self.drained.contains(&self.partition.leader) && has_bug(Bug::DrainElectsAnyReplica) {
-            let is_behind = |r: &&BrokerId| !self.isr.contains(r) && (self.acceptable)(**r);
-            if let Some(behind) = self.replicas.iter().find(is_behind) {
-                return clean(*behind);
-            }
-        }
         let is_preferred = self.election == Election::Preferred;
         let preferred = self.replicas.first().filter(|_| is_preferred);
         let candidates = preferred.into_iter().chain([&self.partition.leader]);
