@@ -44,6 +44,9 @@ enum Fault {
 impl Rules<'_> {
     /// Validates all records.
     pub fn walk(&self, header: &BatchHeader, body: &[u8]) -> Result<Walked, Refusal> {
+        if let Some(walked) = self.walk_plain(header, body) {
+            return Ok(walked);
+        }
         let mut walked = Walked {
             max_timestamp: NO_TIMESTAMP,
             contiguous: true,
@@ -65,8 +68,32 @@ impl Rules<'_> {
         faults.into_result().map(|()| walked)
     }
 
+    /// Judges the batch as a whole, which takes far fewer instructions. `None` if a record may have a
+    /// [fault](Self::fault).
+    #[inline(never)]
+    fn walk_plain(&self, header: &BatchHeader, body: &[u8]) -> Option<Walked> {
+        if header.is_log_append_time() || self.config.delivery_delay_max_ms != 0 {
+            return None;
+        }
+        let (mut earliest, mut latest, mut at) = (i64::MAX, NO_TIMESTAMP, 0);
+        let needs_keys = self.config.cleanup_compact;
+        for index in 0..header.record_count {
+            let record = RawRecord::take(body, &mut at).ok()?;
+            if record.offset_delta != index || (needs_keys && record.key.is_none()) {
+                return None;
+            }
+            let timestamp = header.base_timestamp.wrapping_add(record.timestamp_delta);
+            (earliest, latest) = (earliest.min(timestamp), latest.max(timestamp));
+        }
+        let is_valid = at == body.len() && self.in_range(earliest) && self.in_range(latest);
+        is_valid.then_some(Walked {
+            max_timestamp: latest,
+            contiguous: true,
+        })
+    }
+
     /// `LogValidator.validateKey`, `validateTimestamp`.
-    #[inline(always)]
+    #[inline]
     fn fault(
         &self,
         header: &BatchHeader,
