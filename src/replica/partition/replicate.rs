@@ -245,8 +245,10 @@ impl Partition {
         if successor.is_some() {
             tracker.propose_successor();
         }
-        // The controller takes any request as the confirmation.
-        let awaits_flush = tracker.confirms_flush() && log.durable_end() < offsets.high_watermark;
+        // The controller takes any request as the confirmation. The high watermark of a new leader trails what its
+        // predecessor has acknowledged.
+        let acknowledged = offsets.high_watermark.max(offsets.epoch_start);
+        let awaits_flush = tracker.confirms_flush() && log.durable_end() < acknowledged;
         let followers = if awaits_flush {
             None
         } else {
