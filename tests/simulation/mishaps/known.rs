@@ -591,6 +591,19 @@ pub fn maintenance() -> Plan {
     }
 }
 
+/// The only replicas move to a node with a slow disk, which loses power as soon as the moves have ended.
+pub fn move_to_slow_disk() -> Plan {
+    let steps: [&[Step]; 2] = [
+        &[Wait(300), Aim(Target::Node(3)), SlowDown(0)],
+        &[Relocate(0), AwaitMoves, PowerOff(0)],
+    ];
+    Plan {
+        replicas: 1,
+        first_was_alone: false,
+        ..plan(3, Flush::Auto, &[Workload::Transactions], &steps)
+    }
+}
+
 /// The only replica loses power at each stage of a raise to three replicas.
 pub fn raises() -> Vec<Plan> {
     let stages: [&[Step]; 4] = [

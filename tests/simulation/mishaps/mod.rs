@@ -254,6 +254,11 @@ fn maintenance_loses_no_record_of_a_producer_with_acks_1() {
 }
 
 #[test]
+fn move_ends_only_when_the_new_leader_has_flushed_all_acknowledged_records() {
+    assert_all_pass(&[(); 6].map(|()| known::move_to_slow_disk()));
+}
+
+#[test]
 fn status_reports_stalled_transactions_and_partitions() {
     assert_all_pass(&known::stalls());
 }
