@@ -195,7 +195,7 @@ fn node_with_the_only_replica_stops_and_names_the_offline_partition() {
     assert!(status.success(), "{said}");
     let warning = said
         .lines()
-        .find(|line| line.contains("offline until this broker returns"));
+        .find(|line| line.contains("offline until a replica with all committed records"));
     assert!(
         warning.is_some_and(|line| line.contains("single:0")),
         "{said}"
