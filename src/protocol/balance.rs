@@ -116,7 +116,7 @@ fields! {
         moves_waiting: i32,
         /// The bytes of all of them, including those already copied.
         bytes_left: i64,
-        /// Nodes that hold up moves, because they are down, drained or not in sync.
+        /// Nodes that hold up moves, because they are down, drained or behind.
         awaited: Vec<i32>,
         /// The number of moves that `Cancel` or `Stay` has ended.
         cancelled: i32,

@@ -211,7 +211,7 @@ pub fn progress(state: &BalanceResponse, copied_bytes: i64) -> String {
     }
     if !state.awaited.is_empty() {
         let nodes = list(&state.awaited);
-        text += &format!("; waiting for node {nodes}, which is down, drained or not in sync");
+        text += &format!("; waiting for node {nodes}, which is down, drained or behind");
     }
     text
 }

@@ -45,6 +45,8 @@ pub fn describe(image: &MetadataImage, only: &[RequestedMove]) -> BalanceRespons
                 }
             }
             awaited.extend(queued.awaited(image));
+        } else if stage == Stage::HandingOver {
+            awaited.insert(queued.partition.preferred_leader());
         }
     }
     response.awaited = awaited.into_iter().collect();

@@ -2,6 +2,7 @@
 //!
 //! Invariants:
 //! - a move is an ordinary reassignment, so the old replicas stay until the new ones are in sync
+//! - a move stays in the queue until its preferred leader leads, or cannot
 //! - a move that cannot make progress does not hold up the others
 //! - the replacement of a lost replica waits only for other such replacements
 //! - the rate of a command ends with the last move, whatever happens to the command
@@ -86,8 +87,10 @@ impl Controller {
         match queued.stage() {
             Stage::Superseded => false,
             Stage::Copied => {
-                records.extend(self.elect_preferred(draft, topic, index));
-                false
+                let election = self.elect_preferred(draft, topic, index);
+                let is_asked = election.is_some();
+                records.extend(election);
+                is_asked
             }
             Stage::Copying if queued.planned.added().any(cannot_store) => {
                 tracing::warn!(
@@ -98,7 +101,7 @@ impl Controller {
                 records.extend(self.undo_move(draft, topic, index, &queued.planned.before));
                 false
             }
-            Stage::Copying => true,
+            Stage::Copying | Stage::HandingOver => true,
             Stage::Waiting if is_outdated() => false,
             Stage::Waiting => self.start_if_ready(draft, queued, load, records),
         }

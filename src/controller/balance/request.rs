@@ -82,7 +82,8 @@ impl Controller {
                 continue;
             };
             let undone = match queued.stage() {
-                Stage::Waiting => None,
+                // A hand-over has nothing to undo, but nobody waits for it any longer.
+                Stage::Waiting | Stage::HandingOver => None,
                 Stage::Copying => self.undo_move(draft, queued.topic, key.1, &planned.before),
                 Stage::Copied | Stage::Superseded => continue,
             };

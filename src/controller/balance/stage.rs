@@ -11,6 +11,8 @@ pub enum Stage {
     Copying,
     /// The partition has its new replicas. Its preferred leader may not lead yet.
     Copied,
+    /// The leader is handing over to the preferred one.
+    HandingOver,
     /// Something else has changed the replicas.
     Superseded,
 }
@@ -49,6 +51,9 @@ impl<'a> Queued<'a> {
             .eq(&planned.replicas);
         match (is_target, partition.is_reassigning()) {
             (true, true) => Stage::Copying,
+            (true, false) if partition.successors() == [partition.preferred_leader()] => {
+                Stage::HandingOver
+            }
             (true, false) => Stage::Copied,
             (false, false) if partition.replicas == planned.before => Stage::Waiting,
             (false, _) => Stage::Superseded,

@@ -162,6 +162,20 @@ impl World {
     }
 }
 
+#[test]
+fn move_ends_only_when_its_preferred_leader_leads() {
+    let mut world = world(&[1, 2], &[&[1, 2]]);
+    world.plan(Action::Reassign, 0, &[&[2, 1]]).unwrap();
+    for _ in 0..5 {
+        world.now = world.now + Duration::from_millis(200);
+        world.settle();
+    }
+    let state = describe(&world.image, &[]);
+    assert_eq!((state.moves_left, state.awaited), (1, vec![2]));
+    world.finish();
+    assert_eq!(world.of(0).leader, 2);
+}
+
 fn world(brokers: &[i32], replicas: &[&[i32]]) -> World {
     let mut world = World::with_settings(brokers, TWO_AT_A_TIME);
     // The partitions of a new topic must have equal numbers of replicas.
@@ -195,6 +209,7 @@ fn few_moves_run_at_a_time_and_a_new_controller_continues() {
     assert_eq!(world.look(), [0, 1], "node 1 sends two at a time");
     assert_eq!(world.look(), [0, 1]);
     assert_eq!(world.of(4).leader, 2, "a new order needs no copy");
+    assert_eq!(world.look(), [0, 1]);
     let state = describe(&world.image, &[]);
     assert_eq!(
         (state.moves_left, state.moves_waiting, state.bytes_left),
