@@ -340,9 +340,10 @@ impl LogManager {
         {
             let disk = &**directory.disk();
             directory.refresh_room();
-            // Remove deleted files immediately if the disk is nearly full. Also if the clock was
-            // set back: their time might not come for long.
-            let due = if directory.room.is_low() || was_clock_set_back {
+            // Deleted files go before producers lack their space. They also go if the clock was set back: their
+            // time might not come for long.
+            let may_stay = directory.room.fits_in_background(0, disk, directory.path());
+            let due = if !may_stay || was_clock_set_back {
                 TimestampMs::MAX
             } else {
                 now

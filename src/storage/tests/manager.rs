@@ -356,6 +356,20 @@ fn deleted_log_frees_its_name_immediately_and_its_files_later() {
 }
 
 #[test]
+fn deleted_files_go_before_producers_are_rejected() {
+    let disk = SimulatedDisk::default();
+    let Opened { manager, .. } = open(&disk, config(&["/a"])).unwrap();
+    let mut log = create(&manager, 0);
+    append(&mut log, &[&"x".repeat(900_000)]).unwrap();
+    assert!(manager.delete_logs(vec![log], NOW).is_empty());
+    let before = disk.used();
+    disk.set_capacity(Some(before + before / 12));
+    assert!(!manager.wants_room());
+    manager.tick(NOW);
+    assert!(disk.used() <= before - 900_000);
+}
+
+#[test]
 fn deletion_and_flushes_continue_after_the_clock_is_set_back() {
     let disk = SimulatedDisk::default();
     let Opened { manager, .. } = open(&disk, config(&["/a"])).unwrap();

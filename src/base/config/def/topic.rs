@@ -109,7 +109,7 @@ keys! {
         "delete.retention.ms" = "86400000" => delete_retention_ms: i64
             { millis, at_least(0), synonyms(&[same("log.cleaner.delete.retention.ms")]) }
 
-        /// Time that a deleted segment stays on disk, for reads in progress.
+        /// Time that a deleted segment stays on disk, for reads in progress. It goes sooner if the disk is nearly full.
         "file.delete.delay.ms" = "60000" => file_delete_delay_ms: i64
             { millis, at_least(0), synonyms(&[same("log.segment.delete.delay.ms")]) }
 
