@@ -8,14 +8,14 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::pool::Pool;
+use crate::pool::{Pool, User};
 use klamm_base::time::Mono;
 use klamm_broker::Broker;
 use klamm_broker::api::session::Origin;
 use klamm_broker::server::shared::Shared;
 use klamm_client::Client;
 use klamm_client::cluster::Inside;
-use klamm_network::connection::ClientOptions;
+use klamm_network::connection::{Admission, Admitted, ClientOptions};
 
 /// For quotas, and in the descriptions of groups.
 pub(crate) const CLIENT_ID: &str = "klamm-http";
@@ -40,6 +40,8 @@ pub struct Node {
     body_limit: (usize, &'static str),
     pub(crate) body_memory: Arc<Pool>,
     pub(crate) response_memory: Arc<Pool>,
+    /// Large batches that the clients of callers have fetched.
+    fetched_memory: Arc<Pool>,
 }
 
 /// A client that no other request uses meanwhile. Afterwards, its connections serve a later request.
@@ -75,6 +77,7 @@ impl Node {
             body_limit: (largest, key),
             body_memory: Pool::new(memory),
             response_memory: Pool::new(responses_bytes()),
+            fetched_memory: Pool::new(responses_bytes()),
         })
     }
 
@@ -105,7 +108,7 @@ impl Node {
 
     /// A new client with the rights of this node. Never use it on behalf of a caller.
     pub fn privileged_client(&self) -> Client {
-        Self::client(self.shared.clone(), None)
+        self.client(self.shared.clone(), None)
     }
 
     /// A new client of a caller that still works while the node stops. Use it only briefly, in one of
@@ -116,7 +119,7 @@ impl Node {
             connections: TaskTracker::new(),
             ..self.shared.clone()
         };
-        Self::client(shared, Some(origin))
+        self.client(shared, Some(origin))
     }
 
     /// The client that all requests from this principal and host share.
@@ -131,7 +134,7 @@ impl Node {
             let oldest = clients.values().map(|(_, used)| *used).min();
             clients.retain(|_, (_, used)| Some(*used) != oldest);
         }
-        let client = Arc::new(Self::client(self.shared.clone(), Some(origin.clone())));
+        let client = Arc::new(self.client(self.shared.clone(), Some(origin.clone())));
         clients.insert(origin, (client.clone(), now));
         client
     }
@@ -143,7 +146,7 @@ impl Node {
         let at = spare.iter().position(|(owner, _)| *owner == origin);
         let client = match at.and_then(|at| spare.remove(at)) {
             Some((_, client)) => client,
-            None => Arc::new(Self::client(self.shared.clone(), Some(origin.clone()))),
+            None => Arc::new(self.client(self.shared.clone(), Some(origin.clone()))),
         };
         let node = self.clone();
         LentClient {
@@ -153,7 +156,16 @@ impl Node {
         }
     }
 
-    fn client(shared: Shared, origin: Option<Origin>) -> Client {
+    fn admission(&self, origin: &Origin) -> Admission {
+        let (pool, user) = (self.fetched_memory.clone(), User::of_origin(origin));
+        Admission(Arc::new(move |size| {
+            let taking = pool.clone().take_when_free(user.clone(), size);
+            Box::pin(async move { Box::new(taking.await) as Admitted })
+        }))
+    }
+
+    fn client(&self, shared: Shared, origin: Option<Origin>) -> Client {
+        let admission = origin.as_ref().map(|it| self.admission(it));
         let inside = Inside {
             own: shared.broker.id,
             connect: Arc::new(move |to, options| {
@@ -166,6 +178,7 @@ impl Node {
             operation_timeout: OPERATION_TIMEOUT,
             // The responses are those of klamm.
             reserved_bytes: 16 << 20,
+            admission,
             ..ClientOptions::default()
         };
         Client::inside(inside, options)

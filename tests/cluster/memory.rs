@@ -5,6 +5,7 @@ use std::net::TcpStream;
 
 use kafka_protocol::messages::ProduceRequest;
 
+use crate::http::client::Http;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{batch, produce_request};
 use crate::support::node::request_frame;
@@ -129,4 +130,41 @@ fn no_node_keeps_copies_of_a_large_record() {
     cluster.wait_for("free memory at the leader", || {
         (cluster.nodes[0].memory() < RECORD as u64).then_some(())
     });
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn http_readers_of_large_records_take_turns() {
+    const RECORD: usize = 30_000_000;
+    const READERS: usize = 24;
+    let cluster = single_node(&["message.max.bytes=50000000"]);
+    cluster.connect(0).call(9, &produce(RECORD, 1));
+    let (node, address) = (&cluster.nodes[0], cluster.nodes[0].address());
+    let before = node.reset_peak_memory();
+    let read = || {
+        Http::to(address)
+            .get("/topics/orders/partitions/0/records")
+            .status
+    };
+    let statuses = std::thread::scope(|threads| {
+        let readers = Vec::from_iter((0..READERS).map(|_| threads.spawn(read)));
+        Vec::from_iter(readers.into_iter().map(|it| it.join().unwrap()))
+    });
+    assert!(statuses.contains(&200), "{statuses:?}");
+    let grown = node.peak_memory() - before;
+    assert!(grown < (READERS * RECORD * 2 / 3) as u64, "{grown} bytes");
+}
+
+#[test]
+fn console_page_has_more_large_records_than_fit_into_memory_at_once() {
+    let cluster = single_node(&["message.max.bytes=50000000"]);
+    cluster.create_topic(0, "files", 6, 1);
+    let records = batch(&[&vec![b'x'; 30_000_000]]);
+    for partition in 0..6 {
+        let produced = (cluster.connect(0)).try_produce("files", partition, 1, records.clone());
+        produced.unwrap();
+    }
+    let console = Http::to(cluster.nodes[0].address());
+    let page = console.post("/console/api/topics/files/read", "{}");
+    assert_eq!(page.body.matches(r#""size":30000000"#).count(), 6);
 }

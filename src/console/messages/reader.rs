@@ -4,7 +4,8 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 
 use super::decoder::Decoder;
@@ -134,29 +135,34 @@ impl Reader {
         if lanes.is_empty() {
             return Ok(false);
         }
-        let mut fetches = Vec::new();
-        for lane in &lanes {
+        let client = self.client.clone();
+        let mut fetches = FuturesUnordered::new();
+        for lane in lanes {
             let fetch = Fetch {
-                partition: self.name_of(lane),
+                partition: self.name_of(&lane),
                 from: lane.fetch_offset(self.order),
                 bytes: lane.fetch_bytes,
                 isolation: self.isolation,
             };
             let leader = self.topic.partitions[lane.partition as usize].leader;
-            fetches.push(Box::pin(fetch.send(&self.client, leader)));
+            fetches.push(Box::pin(fetch.send(&client, leader)).map(|it| (lane, it)));
         }
-        let mut chunks = Vec::new();
-        for (lane, fetched) in lanes.into_iter().zip(join_all(fetches).await) {
+        let (mut scans, mut out_of_range) = (Vec::new(), Vec::new());
+        // No chunk is kept, because the other fetches may be waiting for its memory.
+        while let Some((lane, fetched)) = fetches.next().await {
             match fetched {
                 Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                    if !Box::pin(self.leave_out_deleted(lane)).await? {
-                        return Err(error.into());
-                    }
+                    out_of_range.push((lane, error));
                 }
-                other => chunks.push((lane, other?)),
+                other => scans.push(self.scan(Arc::new((lane, other?))).await?),
             }
         }
-        let scans = self.scan(chunks.into()).await?;
+        for (lane, error) in out_of_range {
+            if !Box::pin(self.leave_out_deleted(lane)).await? {
+                return Err(error.into());
+            }
+        }
+        scans.sort_by_key(|it| it.lane.partition);
         self.bytes += scans.iter().map(|it| it.bytes).sum::<usize>();
         self.page
             .add(scans.into_iter().map(|it| (it.lane, it.found)).collect());
@@ -178,22 +184,18 @@ impl Reader {
     }
 
     /// Scans again if the records name schemas that were not looked up yet.
-    async fn scan(&mut self, chunks: Arc<[(Lane, Chunk)]>) -> Result<Vec<Scan>, Error> {
+    async fn scan(&mut self, fetched: Arc<(Lane, Chunk)>) -> Result<Scan, Error> {
         let (room, bar) = (self.page.room(), self.page.bar());
         loop {
-            let (scanner, chunks) = (self.scanner.clone(), chunks.clone());
-            let scans = self.threads.run(move || {
-                let mut scanner = scanner.lock();
-                let scan = |(lane, chunk): &(Lane, Chunk)| {
-                    let damaged =
-                        |why| Error::new(500, format!("partition {}: {why}", lane.partition));
-                    scanner.scan(lane, chunk, room, bar).map_err(damaged)
-                };
-                chunks.iter().map(scan).collect()
+            let (scanner, fetched) = (self.scanner.clone(), fetched.clone());
+            let scan = self.threads.run(move || {
+                let (lane, chunk) = &*fetched;
+                let damaged = |why| Error::new(500, format!("partition {}: {why}", lane.partition));
+                scanner.lock().scan(lane, chunk, room, bar).map_err(damaged)
             });
-            let scans = scans.await?;
+            let scan = scan.await?;
             if !Box::pin(self.look_up_schemas()).await {
-                return scans;
+                return scan;
             }
         }
     }

@@ -163,10 +163,11 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Later requests have the client id and the timeout of these options.
+    /// Later requests have the client id, the timeout and the admission of these options.
     pub fn with_options(mut self, options: &ClientOptions) -> Self {
         self.client_id = StrBytes::from_string(options.client_id.clone());
         self.request_timeout = options.request_timeout;
+        self.waiters.admit_with(options.admission.as_ref());
         self
     }
 
@@ -513,6 +514,7 @@ impl Parts<'_> {
         } = self;
         let (outgoing, queue) = mpsc::channel(QUEUE);
         let waiters = Waiters::new((*address).clone());
+        waiters.admit_with(options.admission.as_ref());
         let mut tasks = Subtasks::default();
         let limits = (options.max_response_bytes, options.reserved_bytes);
         // Without the boxes, a task would have room for its future several times.

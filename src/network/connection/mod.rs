@@ -3,6 +3,7 @@
 //! Nodes use them to reach each other, and the crate `client` is based on them.
 
 pub mod address;
+mod admission;
 mod credentials;
 mod duplex;
 mod error;
@@ -19,6 +20,7 @@ pub mod versions;
 mod waiters;
 
 pub use address::Address;
+pub use admission::{Admission, Admitted};
 pub use credentials::{Credentials, TokenProvider, TokenSource};
 pub use duplex::Duplex;
 pub use error::{ClientError, kafka_name};

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::admission::Admission;
 use super::credentials::Credentials;
 use super::resolver::Resolver;
 use crate::security::tls::TlsClient;
@@ -26,6 +27,7 @@ pub struct ClientOptions {
     /// Size up to which a response gets all its memory at once, so that it is not copied while it
     /// grows. The memory of larger ones grows with the received bytes.
     pub reserved_bytes: usize,
+    pub admission: Option<Admission>,
     /// Checks the counts in each response before it is decoded. Only the APIs that links use work then.
     pub checks_responses: bool,
 }
@@ -42,6 +44,7 @@ impl Default for ClientOptions {
             operation_timeout: Duration::from_secs(60),
             max_response_bytes: 256 << 20,
             reserved_bytes: 64 << 10,
+            admission: None,
             checks_responses: false,
         }
     }

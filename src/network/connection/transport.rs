@@ -5,15 +5,16 @@
 //! - a request is among the waiters before its first byte is sent
 //! - a frame is written completely, or the connection is broken
 //! - both tasks end when the connection breaks, which closes the socket
-//! - memory for a frame grows with the received bytes, not with the announced length
+//! - memory for a frame grows with the received bytes, not with the announced length, unless the frame was admitted
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 
 use super::address::Address;
+use super::admission::{self, Admission, LARGE_RESPONSE};
 use super::duplex::{ReadHalf, WriteHalf};
 use super::error::{ClientError, not_kafka};
 use super::waiters::Waiters;
@@ -133,7 +134,12 @@ async fn next_frame(
     loop {
         let missing = match frame::take(buffer, limit) {
             Ok(Front::Frame(frame)) => return Ok(Some(frame)),
-            Ok(Front::Partial { size }) => size - buffer.len(),
+            Ok(Front::Partial { size }) => match waiters.admission() {
+                Some(admission) if size > LARGE_RESPONSE => {
+                    return Box::pin(large_frame(waiters, socket, buffer, size, admission)).await;
+                }
+                _ => size - buffer.len(),
+            },
             Ok(Front::Nothing) => READ_CHUNK,
             Err(invalid) => return Err(not_kafka(address, buffer, &invalid)),
         };
@@ -150,4 +156,28 @@ async fn next_frame(
         }
         waiters.heard();
     }
+}
+
+/// Reads the rest of the frame that `buffer` begins. `size` includes its length.
+async fn large_frame(
+    waiters: &Waiters,
+    socket: &mut (impl AsyncRead + Unpin),
+    buffer: &mut BytesMut,
+    size: usize,
+    admission: &Admission,
+) -> Result<Option<Bytes>, ClientError> {
+    let admitted = admission.0(size).await;
+    let mut whole = BytesMut::with_capacity(size);
+    whole.extend_from_slice(buffer);
+    buffer.clear();
+    let mut rest = socket.take((size - whole.len()) as u64);
+    while whole.len() < size {
+        waiters.heard();
+        let read = rest.read_buf(&mut whole).await;
+        if read.map_err(|e| io(waiters.address(), "reading", e))? == 0 {
+            return Ok(None);
+        }
+    }
+    whole.advance(LENGTH_PREFIX);
+    Ok(Some(admission::attach(whole.freeze(), admitted)))
 }

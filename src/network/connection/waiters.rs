@@ -2,7 +2,7 @@
 //! Kafka responds in request order, so they are in a queue.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::address::Address;
+use super::admission::Admission;
 use super::error::ClientError;
 use klamm_base::tasks::catching;
 use klamm_protocol::peer::keep_alive_interval;
@@ -32,6 +33,7 @@ pub(super) struct Waiters {
     state: Mutex<State>,
     first_added: Notify,
     broken: CancellationToken,
+    admission: OnceLock<Admission>,
 }
 
 enum Health {
@@ -72,11 +74,23 @@ impl Waiters {
             }),
             first_added: Notify::new(),
             broken: CancellationToken::new(),
+            admission: OnceLock::new(),
         })
     }
 
     pub fn address(&self) -> &Address {
         &self.address
+    }
+
+    /// Only the first admission counts.
+    pub fn admit_with(&self, admission: Option<&Admission>) {
+        if let Some(admission) = admission {
+            self.admission.get_or_init(|| admission.clone());
+        }
+    }
+
+    pub fn admission(&self) -> Option<&Admission> {
+        self.admission.get()
     }
 
     pub fn count(&self) -> usize {
