@@ -113,6 +113,19 @@ pub async fn follow(
         .await?)
 }
 
+/// Fails if moves that have ended did not take place, and warns of leaders that have not changed.
+pub async fn check(client: &Client, started: Started, moves: &[Planned]) -> Result {
+    let unled = client.check_moves(started, moves).await?;
+    if let Some(first) = unled.first() {
+        note(format!(
+            "warning: the first replica does not lead {}, for example {}: its node is down, drained, full or behind. When it is ready, run 'klamm cluster elect'",
+            plural(unled.len() as i64, "partition"),
+            first.name()
+        ));
+    }
+    Ok(())
+}
+
 /// Cancels the moves of these partitions, and prints the result. Fails if there are none.
 pub async fn cancel_and_tell(
     client: &Client,

@@ -6,6 +6,7 @@
 
 mod caller;
 mod error;
+mod fetched_memory;
 pub mod forward;
 pub mod media;
 mod node;
@@ -25,12 +26,13 @@ pub use hyper::{Method, StatusCode, header};
 
 pub use caller::{Caller, Credentials, Login};
 pub use error::Error;
-pub use node::responses_bytes;
+pub use node::part_of_memory;
 pub use node::{LentClient, Node};
 pub use pool::{Exceeded, Pool, Share};
 pub use request::{Request, parse_json};
 pub use request_body::RequestBody;
 pub use response::Response;
+pub use response_memory::ResponseMemory;
 pub use rights::{CLUSTER, On};
 pub use routes::{Found, Route, Routes, Section};
 pub use threads::{Threads, compute};

@@ -8,14 +8,15 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::pool::{Pool, User};
+use crate::fetched_memory::FetchedMemory;
+use crate::pool::Pool;
 use klamm_base::time::Mono;
 use klamm_broker::Broker;
 use klamm_broker::api::session::Origin;
 use klamm_broker::server::shared::Shared;
 use klamm_client::Client;
 use klamm_client::cluster::Inside;
-use klamm_network::connection::{Admission, Admitted, ClientOptions};
+use klamm_network::connection::ClientOptions;
 
 /// For quotas, and in the descriptions of groups.
 pub(crate) const CLIENT_ID: &str = "klamm-http";
@@ -27,9 +28,10 @@ const KEPT_CLIENTS: usize = 256;
 const SPARE_CLIENTS: usize = 64;
 /// All bodies fit into this many of the largest, unless `queued.max.request.bytes` is lower.
 const LARGEST_BODIES: usize = 8;
-/// Memory for the responses that clients have not received yet.
-pub fn responses_bytes() -> usize {
-    (klamm_base::memory::total() as usize / 4).min(256 << 20)
+
+/// One of so many parts of the node's memory, and at most `bytes`.
+pub fn part_of_memory(parts: usize, bytes: usize) -> usize {
+    (klamm_base::memory::total() as usize / parts).min(bytes)
 }
 
 pub struct Node {
@@ -40,8 +42,7 @@ pub struct Node {
     body_limit: (usize, &'static str),
     pub(crate) body_memory: Arc<Pool>,
     pub(crate) response_memory: Arc<Pool>,
-    /// Large batches that the clients of callers have fetched.
-    fetched_memory: Arc<Pool>,
+    pub fetched_memory: Arc<FetchedMemory>,
 }
 
 /// A client that no other request uses meanwhile. Afterwards, its connections serve a later request.
@@ -68,7 +69,7 @@ impl Node {
         let (largest, key) = of_kafka.min((of_http, "http.request.max.bytes"));
         // Bodies do not use the memory of Kafka's requests itself: they would wait for it a second
         // time, as the requests that they cause. Half of their own memory must hold the largest body.
-        let memory = (shared.broker.request_memory.limit() as usize)
+        let memory = (shared.broker.request_memory.limit() as usize / 2)
             .clamp(2 * largest, LARGEST_BODIES * largest);
         Arc::new(Self {
             shared,
@@ -76,8 +77,8 @@ impl Node {
             spare_clients: Mutex::default(),
             body_limit: (largest, key),
             body_memory: Pool::new(memory),
-            response_memory: Pool::new(responses_bytes()),
-            fetched_memory: Pool::new(responses_bytes()),
+            response_memory: Pool::new(part_of_memory(4, 256 << 20)),
+            fetched_memory: FetchedMemory::new(part_of_memory(8, 256 << 20)),
         })
     }
 
@@ -156,16 +157,8 @@ impl Node {
         }
     }
 
-    fn admission(&self, origin: &Origin) -> Admission {
-        let (pool, user) = (self.fetched_memory.clone(), User::of_origin(origin));
-        Admission(Arc::new(move |size| {
-            let taking = pool.clone().take_when_free(user.clone(), size);
-            Box::pin(async move { Box::new(taking.await) as Admitted })
-        }))
-    }
-
     fn client(&self, shared: Shared, origin: Option<Origin>) -> Client {
-        let admission = origin.as_ref().map(|it| self.admission(it));
+        let admission = origin.is_some().then(|| self.fetched_memory.admission());
         let inside = Inside {
             own: shared.broker.id,
             connect: Arc::new(move |to, options| {

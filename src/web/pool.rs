@@ -8,9 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
-use klamm_broker::api::session::{Origin, Session};
+use klamm_broker::api::session::Session;
 use klamm_network::security::Principal;
 
 /// Anonymous callers share a principal, so they also have their address here.
@@ -20,7 +19,6 @@ pub(crate) struct User(Principal, Option<IpAddr>);
 pub struct Pool {
     capacity: usize,
     used: Mutex<Used>,
-    returned: Notify,
 }
 
 #[derive(Default)]
@@ -50,22 +48,12 @@ impl User {
         let address = (!session.is_authenticated()).then(|| session.peer.ip());
         Self(session.principal().clone(), address)
     }
-
-    pub fn of_origin(origin: &Origin) -> Self {
-        match &origin.principal {
-            Some(principal) => Self(principal.clone(), None),
-            None => Self(Principal::anonymous(), Some(origin.peer.ip())),
-        }
-    }
 }
 
 impl Pool {
     pub fn new(capacity: usize) -> Arc<Self> {
-        Arc::new(Self {
-            capacity,
-            used: Mutex::default(),
-            returned: Notify::new(),
-        })
+        let used = Mutex::default();
+        Arc::new(Self { capacity, used })
     }
 
     pub fn capacity(&self) -> usize {
@@ -79,19 +67,6 @@ impl Pool {
     pub fn take(self: &Arc<Self>, session: &Session, amount: usize) -> Result<Share, Exceeded> {
         let mut share = self.empty_share(session);
         share.resize(amount).map(|()| share)
-    }
-
-    /// Waits until the user may take the amount. Even the largest one must fit, so it counts for at most a
-    /// quarter of the pool.
-    pub(crate) async fn take_when_free(self: Arc<Self>, user: User, amount: usize) -> Share {
-        let mut share = self.empty_share_of(user);
-        loop {
-            let returned = self.returned.notified();
-            if share.resize(amount.min(self.capacity / 4)).is_ok() {
-                return share;
-            }
-            returned.await;
-        }
     }
 
     /// Takes an amount that is in use already, even beyond the limits.
@@ -166,10 +141,6 @@ impl Share {
             _ => used.by_user.insert(self.user.clone(), own),
         };
         (used.total, self.amount) = (others + own, amount);
-        drop(used);
-        if own < before {
-            self.pool.returned.notify_waiters();
-        }
         Ok(())
     }
 }
@@ -184,20 +155,6 @@ impl Drop for Share {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn waiting_amount_is_taken_when_a_share_is_returned() {
-        use futures_util::FutureExt;
-        let pool = Pool::new(16);
-        let take =
-            |name| Box::pin((pool.clone()).take_when_free(User(Principal::user(name), None), 99));
-        let held = ["a", "a"].map(|name| take(name).now_or_never().unwrap());
-        let mut third = take("a");
-        assert!((&mut third).now_or_never().is_none());
-        assert!(take("b").now_or_never().is_some());
-        drop(held);
-        assert!(third.now_or_never().is_some());
-    }
 
     #[test]
     fn each_user_gets_half_of_what_the_others_leave() {

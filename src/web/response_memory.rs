@@ -5,10 +5,29 @@ use bytes::Bytes;
 
 use crate::caller::Caller;
 use crate::error::Error;
-use crate::node::responses_bytes;
+use crate::pool::{Exceeded, Share};
 
 /// Responses up to this size are not counted, so large ones cannot keep them waiting.
 const UNCOUNTED: usize = 64 << 10;
+
+/// The memory of one response.
+pub struct ResponseMemory {
+    share: Share,
+    /// Even the largest response must fit into the share of a user, so no more is counted.
+    most: usize,
+}
+
+impl ResponseMemory {
+    pub fn resize(&mut self, bytes: usize) -> Result<(), Exceeded> {
+        let counted = bytes.saturating_sub(UNCOUNTED);
+        self.share.resize(counted.min(self.most))
+    }
+
+    /// The memory is returned when the response has been sent.
+    pub fn attach_to(self, response: impl AsRef<[u8]> + Send + 'static) -> Bytes {
+        self.share.attach_to(response)
+    }
+}
 
 impl Caller {
     /// For a response, or a part of one, that the client can ask for again.
@@ -16,10 +35,18 @@ impl Caller {
         if bytes.len() <= UNCOUNTED {
             return Ok(bytes);
         }
-        // Even the largest response must fit into the share of a user.
-        let counted = bytes.len().min(responses_bytes() / 4);
-        let share = self.node.response_memory.take(&self.session, counted);
-        Ok(share.map_err(|_| busy())?.attach_to(bytes))
+        let mut memory = self.begin_response();
+        memory.resize(bytes.len()).map_err(|_| busy())?;
+        Ok(memory.attach_to(bytes))
+    }
+
+    /// For such a response while it is built.
+    pub fn begin_response(&self) -> ResponseMemory {
+        let pool = &self.node.response_memory;
+        ResponseMemory {
+            share: pool.empty_share(&self.session),
+            most: pool.capacity() / 2,
+        }
     }
 
     /// For the response to a change, which must be sent because the change was made. If it exceeds the share

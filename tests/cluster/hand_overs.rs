@@ -142,3 +142,27 @@ fn last_node_acknowledges_nothing_that_its_report_lacks() {
         "{said}"
     );
 }
+
+#[test]
+fn reassignment_passes_over_a_node_that_stands_still_and_says_that_it_does_not_lead() {
+    let cluster = Cluster::start(3, &[]);
+    cluster.runs("topic create orders --replica-assignment 1:2:3");
+    cluster.write("orders", 1);
+    cluster.nodes[1].pause();
+    let first = cluster.nodes[0].bootstrap();
+    let words = [
+        "topic",
+        "reassign",
+        "orders:0",
+        "--replicas",
+        "2,1,3",
+        "--bootstrap-server",
+        &first,
+    ];
+    let ran = cluster.klamm(&words, "");
+    let said = String::from_utf8(ran.stderr).unwrap();
+    assert!(
+        ran.status.success() && said.contains("the first replica does not lead 1 partition"),
+        "{said}"
+    );
+}

@@ -134,7 +134,7 @@ impl Reassign {
             .await?;
         if !self.no_wait {
             moves::follow(client, started, &answer.moves, &[]).await?;
-            client.check_moves(started, &answer.moves).await?;
+            moves::check(client, started, &answer.moves).await?;
         }
         let count = plural(answer.moves.len() as i64, "partition");
         let replicas = list(&self.replicas);

@@ -95,7 +95,7 @@ impl Replicate {
                 .await?;
             if !self.no_wait {
                 moves::follow(client, started, &plan.moves, &plan.under_way).await?;
-                client.check_moves(started, &answer.partitions).await?;
+                moves::check(client, started, &answer.partitions).await?;
             }
         }
         if !self.dry_run && !self.no_wait {

@@ -23,6 +23,8 @@ use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, BalancedN
 /// A node that has just failed counts as running until the controller fences it.
 const FENCING_TIMEOUT: Duration = Duration::from_secs(15);
 
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
+
 type Moving = BTreeMap<TopicPartition, Reassignment>;
 
 impl Client {
@@ -62,7 +64,12 @@ impl Client {
             if !needs_disks(&facts) {
                 return Ok(facts);
             }
-            match self.dirs_of_running(&facts.nodes).await {
+            let dirs = tokio::select! {
+                dirs = self.dirs_of_running(&facts.nodes) => dirs,
+                // A node that stands still would answer only with a timeout.
+                () = self.until_one_is_fenced(&facts.nodes) => continue,
+            };
+            match dirs {
                 Ok(dirs) => {
                     facts.measure(&dirs);
                     return Ok(facts);
@@ -120,6 +127,18 @@ impl Client {
             ..BalancedNode::default()
         });
         Ok(nodes.collect())
+    }
+
+    /// Waits until one of the active nodes among these no longer counts as running.
+    async fn until_one_is_fenced(&self, nodes: &[BalancedNode]) {
+        loop {
+            sleep(LOOK_AGAIN).await;
+            let now = self.registered_nodes().await.unwrap_or_default();
+            let mut active = nodes.iter().filter(|it| it.is_active);
+            if active.any(|node| now.get(&node.id).is_some_and(|it| it.fenced)) {
+                return;
+            }
+        }
     }
 
     async fn dirs_of_running(

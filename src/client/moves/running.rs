@@ -167,26 +167,36 @@ impl Client {
         Ok(Some(state))
     }
 
-    /// Fails if partitions lack their new replicas, although their moves have ended.
-    pub async fn check_moves(&self, started: Started, moves: &[Planned]) -> Result<(), MoveError> {
+    /// Fails if partitions lack their new replicas, although their moves have ended. Returns the moves whose first
+    /// replica should have become the leader, and has not.
+    pub async fn check_moves<'a>(
+        &self,
+        started: Started,
+        moves: &'a [Planned],
+    ) -> Result<Vec<&'a Planned>, MoveError> {
         // Only the queue tells whether the node that answers has learned of the result.
         if let Started::Directly = started {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let topics = self
             .retrying(|| self.metadata(Topics::All, false))
             .await?
             .topics;
-        let is_missed = |planned: &&Planned| {
+        let partition_of = |planned: &Planned| {
             let topic = topics
                 .get(&planned.topic)
                 .filter(|it| it.id == planned.topic_id);
-            let partition = topic.and_then(|it| it.partitions.get(planned.partition as usize));
-            partition.is_some_and(|it| it.replicas != planned.replicas)
+            topic.and_then(|it| it.partitions.get(planned.partition as usize))
+        };
+        let is_missed = |planned: &&Planned| {
+            partition_of(planned).is_some_and(|it| it.replicas != planned.replicas)
+        };
+        let has_other_leader = |planned: &&Planned| {
+            partition_of(planned).is_some_and(|it| it.leader.as_ref() != planned.replicas.first())
         };
         let missed: Vec<&Planned> = moves.iter().filter(is_missed).collect();
         let Some(first) = missed.first() else {
-            return Ok(());
+            return Ok(moves.iter().filter(has_other_leader).collect());
         };
         Err(MoveError::refused(
             format!(

@@ -195,7 +195,7 @@ impl Rebalance {
             return Ok(());
         }
         moves::follow(client, started, &[], &[]).await?;
-        Ok(client.check_moves(started, moves).await?)
+        moves::check(client, started, moves).await
     }
 
     fn result_text(&self, answer: &Rebalanced) -> String {

@@ -23,6 +23,7 @@ const SESSION_TIMEOUT_MS: i32 = 10_000;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Kafka's default of `auto.commit.interval.ms`. Also the time after which an idle reader is dropped.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
+const GIVE_WAY_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause after a failed join, and between two looks at the topics.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Longest time for a last commit, and for leaving the group.
@@ -57,6 +58,7 @@ impl Task {
             _ = broker.metadata.wait_until(|_| !may_read()) => "its owner may not read the group",
             _ = broker.metadata.wait_until(|it| caller.is_deleted_in(it)) => "its owner was deleted",
             () = upkeep(&instance) => unreachable!("the upkeep has no end"),
+            () = give_way(&instance) => unreachable!("only the instance's end stops it"),
             () = self.follow_subscriptions() => unreachable!("only the instance's end stops it"),
         };
         debug!(group, name, "ending a consumer instance: {reason}");
@@ -162,6 +164,15 @@ fn options(node: &Node) -> MemberOptions {
 async fn expiry(instance: &Instance, limit: Duration) {
     while let Some(rest) = limit.checked_sub(instance.idle_time()) {
         sleep(rest).await;
+    }
+}
+
+/// The idle reader may have fetched a large batch ahead, whose memory others are waiting for.
+async fn give_way(instance: &Instance) {
+    loop {
+        instance.creator.node.fetched_memory.until_wanted().await;
+        instance.idle_reader.lock().take();
+        sleep(GIVE_WAY_INTERVAL).await;
     }
 }
 

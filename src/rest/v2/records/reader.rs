@@ -16,7 +16,9 @@ use klamm_client::Consumer;
 use klamm_client::consumer::{ConsumerOptions, Polled, memory_of};
 use klamm_client::offsets::IsolationLevel;
 use klamm_registry::{Parsed, Registry};
-use klamm_web::{Caller, Error, Exceeded, LentClient, Pool, Share, Threads, responses_bytes};
+use klamm_web::{
+    Caller, Error, Exceeded, LentClient, Pool, ResponseMemory, Share, Threads, part_of_memory,
+};
 
 /// Longest time for which a call waits for records.
 pub const LONGEST_WAIT: Duration = Duration::from_secs(20);
@@ -28,8 +30,6 @@ const LINGER: Duration = Duration::from_millis(10);
 const FETCH_BYTES: usize = 1 << 20;
 /// Largest decompressed batch.
 const BATCH_BYTES: usize = 32 << 20;
-/// Responses up to this size are not counted, so large ones cannot keep them waiting.
-const UNCOUNTED: usize = 64 << 10;
 /// Most chunks that are converted at the same time.
 const CONVERSIONS: usize = 4;
 
@@ -39,8 +39,7 @@ pub type Positions = BTreeMap<TopicPartition, Offset>;
 /// What all readers of a node share.
 pub struct Resources {
     pub registry: Option<Arc<Registry>>,
-    /// The bytes of responses until their clients have received them, and of readers between two calls.
-    responses: Arc<Pool>,
+    /// The bytes of readers between two calls.
     idle: Arc<Pool>,
     conversions: Threads,
 }
@@ -75,8 +74,7 @@ impl Resources {
     pub fn new(registry: Option<Arc<Registry>>) -> Arc<Self> {
         Arc::new(Self {
             registry,
-            responses: Pool::new(responses_bytes()),
-            idle: Pool::new(responses_bytes() / 2),
+            idle: Pool::new(part_of_memory(16, 128 << 20)),
             conversions: Threads::new(CONVERSIONS),
         })
     }
@@ -172,7 +170,7 @@ impl Reader {
         mut wait: Wait,
         advice: fn(&TopicPartition, Offset) -> String,
     ) -> Result<Read, Error> {
-        let mut memory = resources.responses.empty_share(&caller.session);
+        let mut memory = caller.begin_response();
         while !page.is_full() {
             let chunk = match self.rest.take() {
                 Some(rest) => rest,
@@ -194,7 +192,7 @@ impl Reader {
             let topic = &chunk.partition.topic;
             caller.check(AclOperation::Read, AclResourceType::Topic, topic)?;
             // The records stay in memory while their JSON is written, which is longer.
-            let copies = if page.count == 0 { 1 } else { 3 };
+            let copies = if page.count == 0 { 2 } else { 3 };
             match hold(
                 &mut memory,
                 page.json_len() + copies * memory_of_chunk(&chunk),
@@ -232,9 +230,8 @@ impl Reader {
 }
 
 /// Resizes the share of one response.
-fn hold(memory: &mut Share, bytes: usize) -> Result<(), Error> {
-    let resized = memory.resize(bytes.saturating_sub(UNCOUNTED));
-    resized.map_err(|exceeded| match exceeded {
+fn hold(memory: &mut ResponseMemory, bytes: usize) -> Result<(), Error> {
+    memory.resize(bytes).map_err(|exceeded| match exceeded {
         Exceeded::User => try_again("this user is receiving too many large responses"),
         Exceeded::Node => try_again("this node is sending too many large responses"),
     })
