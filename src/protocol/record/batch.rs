@@ -187,7 +187,7 @@ pub fn increment_sequence(sequence: i32, increment: i32) -> i32 {
 
 /// The CRC-32C of a batch. The slice must have at least [`CRC_START`] bytes.
 pub fn checksum(batch: &[u8]) -> u32 {
-    crc32c::crc32c(&batch[CRC_START..])
+    crc_fast::crc32_iscsi(&batch[CRC_START..])
 }
 
 #[cfg(test)]

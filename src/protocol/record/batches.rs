@@ -3,7 +3,7 @@
 //! Invariants of each batch: `HEADER_LEN ≤ batch.bytes().len() = header.size()`, and magic is 2.
 //! The checksum is verified only by [`Batch::verify_checksum`].
 
-use super::batch::{self, BatchHeader, CRC_START, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2};
+use super::batch::{self, BatchHeader, HEADER_LEN, LOG_OVERHEAD, MAGIC_V2};
 
 /// Minimum value of the length field: the overhead of a message in format v0
 /// (`LegacyRecord.RECORD_OVERHEAD_V0`).
@@ -73,7 +73,7 @@ impl<'a> Batch<'a> {
     }
 
     pub fn verify_checksum(&self) -> Result<(), ChecksumMismatch> {
-        let computed = crc32c::crc32c(&self.bytes[CRC_START..]);
+        let computed = batch::checksum(self.bytes);
         if computed == self.header.crc {
             Ok(())
         } else {
