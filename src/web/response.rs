@@ -59,6 +59,17 @@ pub fn bytes(body: impl Into<Bytes>) -> Response {
     Response::new(Body::Complete(body.into()))
 }
 
+/// Marks a response whose handler has counted its memory.
+#[derive(Clone, Copy)]
+pub struct Counted;
+
+/// For a body from [`ResponseMemory::attach_to`](crate::ResponseMemory::attach_to).
+pub fn counted(body: Bytes) -> Response {
+    let mut response = bytes(body);
+    response.extensions_mut().insert(Counted);
+    response
+}
+
 pub fn json(value: &impl Serialize) -> Response {
     bytes(serde_json::to_vec(value).expect("responses have only strings as keys"))
 }

@@ -156,6 +156,20 @@ fn http_readers_of_large_records_take_turns() {
 }
 
 #[test]
+fn record_that_exceeds_a_users_share_of_responses_can_be_read_over_http() {
+    let cluster = single_node(&["message.max.bytes=80000000"]);
+    // In JSON, each quote needs two bytes.
+    let records = batch(&[&vec![b'"'; 70_000_000]]);
+    (cluster.connect(0).try_produce("orders", 0, 1, records)).unwrap();
+    let read = Http::to(cluster.nodes[0].address()).get("/topics/orders/partitions/0/records");
+    assert!(
+        read.status == 200 && read.body.len() > 140_000_000,
+        "{}",
+        read.status
+    );
+}
+
+#[test]
 fn console_page_has_more_large_records_than_fit_into_memory_at_once() {
     let cluster = single_node(&["message.max.bytes=50000000"]);
     cluster.create_topic(0, "files", 6, 1);

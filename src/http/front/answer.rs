@@ -127,7 +127,9 @@ impl Entrance {
             caller.check_responses()?;
         }
         let mut response = handle(found, head, body, caller.clone(), false).await?;
-        if let Body::Complete(all) = response.body_mut() {
+        if response.extensions().get::<response::Counted>().is_none()
+            && let Body::Complete(all) = response.body_mut()
+        {
             *all = match is_change {
                 true => caller.charge_response(std::mem::take(all)),
                 false => caller.admit_response(std::mem::take(all))?,

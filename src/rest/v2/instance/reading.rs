@@ -52,7 +52,7 @@ pub async fn read(
     };
     let (json, steps) = reading.next_page().await?;
     let media_type = instance.settings.format.media_type();
-    let response = response::with_type(media_type, response::bytes(json));
+    let response = response::with_type(media_type, response::counted(json));
     Ok((response, steps))
 }
 

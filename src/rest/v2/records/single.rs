@@ -69,7 +69,7 @@ pub async fn read(resources: Arc<Resources>, request: Request) -> Result<Respons
     }
     Ok(response::with_type(
         format.media_type(),
-        response::bytes(json),
+        response::counted(json),
     ))
 }
 
