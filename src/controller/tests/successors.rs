@@ -100,3 +100,13 @@ fn move_removes_the_leader_only_after_its_hand_over() {
     world.propose("t", 0, 3);
     assert_eq!(roles(&world), "3 [] [2, 3]");
 }
+
+#[test]
+fn move_to_a_stopping_leader_waits_for_its_return() {
+    let mut world = world();
+    world.beat(1, false, true);
+    reassign(&mut world, Some(&[1]));
+    world.hand_over();
+    assert_eq!(roles(&world), "2 [] [2, 3]");
+    assert!(world.image.topic("t").unwrap().partitions[0].is_reassigning());
+}

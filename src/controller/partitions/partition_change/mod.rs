@@ -276,8 +276,11 @@ impl<'a> PartitionChangeBuilder<'a> {
         let awaits_hand_over = self.leader_runs()
             && self.removing.contains(&self.partition.leader)
             && !has_bug(Bug::UnsyncedNewReplica);
-        if awaits_flush || awaits_hand_over {
-            self.needs_staying_leader = isr.iter().any(|r| (self.acceptable)(*r));
+        let has_next_leader = isr.iter().any(|r| (self.acceptable)(*r));
+        // A stopping leader needs the replicas that would be dropped as its successors.
+        let would_go_offline = self.leader_state == LeaderState::Stopping && !has_next_leader;
+        if awaits_flush || awaits_hand_over || would_go_offline {
+            self.needs_staying_leader = has_next_leader;
             return;
         }
         (self.isr, self.replicas) = (isr, replicas);
