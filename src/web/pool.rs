@@ -121,6 +121,11 @@ impl Share {
         })
     }
 
+    /// For what must fit however large it is. It counts for at most the share of a single user.
+    pub(crate) fn resize_to_fit(&mut self, amount: usize) -> Result<(), Exceeded> {
+        self.resize(amount.min(self.pool.capacity / 2))
+    }
+
     /// Shrinking never fails.
     pub fn resize(&mut self, amount: usize) -> Result<(), Exceeded> {
         if amount == self.amount {
@@ -155,6 +160,15 @@ impl Drop for Share {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn anything_fits_into_an_unused_pool_once() {
+        let pool = Pool::new(16);
+        let share = || pool.empty_share_of(User(Principal::user("a"), None));
+        let mut first = share();
+        assert_eq!(first.resize_to_fit(99), Ok(()));
+        assert_eq!(share().resize_to_fit(1), Err(Exceeded::User));
+    }
 
     #[test]
     fn each_user_gets_half_of_what_the_others_leave() {

@@ -11,21 +11,16 @@ use crate::pool::{Exceeded, Share};
 const UNCOUNTED: usize = 64 << 10;
 
 /// The memory of one response.
-pub struct ResponseMemory {
-    share: Share,
-    /// Even the largest response must fit into the share of a user, so no more is counted.
-    most: usize,
-}
+pub struct ResponseMemory(Share);
 
 impl ResponseMemory {
     pub fn resize(&mut self, bytes: usize) -> Result<(), Exceeded> {
-        let counted = bytes.saturating_sub(UNCOUNTED);
-        self.share.resize(counted.min(self.most))
+        self.0.resize_to_fit(bytes.saturating_sub(UNCOUNTED))
     }
 
     /// The memory is returned when the response has been sent.
     pub fn attach_to(self, response: impl AsRef<[u8]> + Send + 'static) -> Bytes {
-        self.share.attach_to(response)
+        self.0.attach_to(response)
     }
 }
 
@@ -42,11 +37,7 @@ impl Caller {
 
     /// For such a response while it is built.
     pub fn begin_response(&self) -> ResponseMemory {
-        let pool = &self.node.response_memory;
-        ResponseMemory {
-            share: pool.empty_share(&self.session),
-            most: pool.capacity() / 2,
-        }
+        ResponseMemory(self.node.response_memory.empty_share(&self.session))
     }
 
     /// For the response to a change, which must be sent because the change was made. If it exceeds the share

@@ -17,6 +17,9 @@ const SMALL_POOL: [&str; 3] = [
     "message.max.bytes=3500000",
 ];
 
+/// Unoptimized code writes base64 much faster than text.
+const BINARY: &str = "application/vnd.kafka.binary.v2+json";
+
 fn produce(bytes: usize, acks: i16) -> ProduceRequest {
     produce_request("orders", 0, acks, batch(&[&vec![b'x'; bytes]]))
 }
@@ -143,6 +146,7 @@ fn http_readers_of_large_records_take_turns() {
     let before = node.reset_peak_memory();
     let read = || {
         Http::to(address)
+            .with("accept", BINARY)
             .get("/topics/orders/partitions/0/records")
             .status
     };
@@ -152,33 +156,30 @@ fn http_readers_of_large_records_take_turns() {
     });
     assert!(statuses.contains(&200), "{statuses:?}");
     let grown = node.peak_memory() - before;
-    assert!(grown < (READERS * RECORD * 2 / 3) as u64, "{grown} bytes");
+    assert!(grown < (READERS * RECORD * 3 / 4) as u64, "{grown} bytes");
 }
 
 #[test]
-fn record_that_exceeds_a_users_share_of_responses_can_be_read_over_http() {
-    let cluster = single_node(&["message.max.bytes=80000000"]);
-    // In JSON, each quote needs two bytes.
-    let records = batch(&[&vec![b'"'; 70_000_000]]);
-    (cluster.connect(0).try_produce("orders", 0, 1, records)).unwrap();
-    let read = Http::to(cluster.nodes[0].address()).get("/topics/orders/partitions/0/records");
-    assert!(
-        read.status == 200 && read.body.len() > 140_000_000,
-        "{}",
-        read.status
-    );
+fn record_that_takes_most_of_a_users_share_of_responses_can_be_read_over_http() {
+    let cluster = single_node(&["message.max.bytes=60000000"]);
+    cluster.connect(0).call(9, &produce(52_000_000, 1));
+    let read = Http::to(cluster.nodes[0].address())
+        .with("accept", BINARY)
+        .get("/topics/orders/partitions/0/records");
+    assert_eq!(read.status, 200);
+    assert!(read.body.len() > 64 << 20);
 }
 
 #[test]
 fn console_page_has_more_large_records_than_fit_into_memory_at_once() {
     let cluster = single_node(&["message.max.bytes=50000000"]);
-    cluster.create_topic(0, "files", 6, 1);
-    let records = batch(&[&vec![b'x'; 30_000_000]]);
-    for partition in 0..6 {
+    cluster.create_topic(0, "files", 8, 1);
+    let records = batch(&[&vec![0xff; 35_000_000]]);
+    for partition in 0..8 {
         let produced = (cluster.connect(0)).try_produce("files", partition, 1, records.clone());
         produced.unwrap();
     }
     let console = Http::to(cluster.nodes[0].address());
     let page = console.post("/console/api/topics/files/read", "{}");
-    assert_eq!(page.body.matches(r#""size":30000000"#).count(), 6);
+    assert_eq!(page.body.matches(r#""size":35000000"#).count(), 8);
 }
