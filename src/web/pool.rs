@@ -104,21 +104,7 @@ impl Share {
 
     /// The share is returned when the last copy of the result is dropped, for example after it was sent.
     pub fn attach_to(self, bytes: impl AsRef<[u8]> + Send + 'static) -> Bytes {
-        struct Held<T> {
-            bytes: T,
-            _share: Share,
-        }
-
-        impl<T: AsRef<[u8]>> AsRef<[u8]> for Held<T> {
-            fn as_ref(&self) -> &[u8] {
-                self.bytes.as_ref()
-            }
-        }
-
-        Bytes::from_owner(Held {
-            bytes,
-            _share: self,
-        })
+        klamm_base::memory::attach(bytes, self)
     }
 
     /// For what must fit however large it is. It counts for at most the share of a single user.

@@ -3,6 +3,8 @@
 
 use std::sync::LazyLock;
 
+use bytes::Bytes;
+
 /// The memory is divided into this many parts.
 const PARTS: u64 = 64;
 
@@ -85,6 +87,25 @@ const _: () = {
         "the program and its partitions need an eighth"
     );
 };
+
+/// Keeps `memory`, which counts these bytes, until the last part of the result is dropped.
+pub fn attach(bytes: impl AsRef<[u8]> + Send + 'static, memory: impl Send + 'static) -> Bytes {
+    struct Counted<B, M> {
+        bytes: B,
+        _memory: M,
+    }
+
+    impl<B: AsRef<[u8]>, M> AsRef<[u8]> for Counted<B, M> {
+        fn as_ref(&self) -> &[u8] {
+            self.bytes.as_ref()
+        }
+    }
+
+    Bytes::from_owner(Counted {
+        bytes,
+        _memory: memory,
+    })
+}
 
 /// The limit as it was at the start.
 pub fn total() -> u64 {

@@ -82,7 +82,7 @@ impl Controller {
                 continue;
             };
             let undone = match queued.stage() {
-                // A hand-over has nothing to undo, but nobody waits for it any longer.
+                // The move leaves the queue. Its hand-over continues.
                 Stage::Waiting | Stage::HandingOver => None,
                 Stage::Copying => self.undo_move(draft, queued.topic, key.1, &planned.before),
                 Stage::Copied | Stage::Superseded => continue,

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 /// Larger responses need admission. That leaves room for a fetch of 2 MiB.
@@ -21,23 +20,4 @@ impl fmt::Debug for Admission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Admission")
     }
-}
-
-/// The memory is returned when no part of the result is in use any longer.
-pub(super) fn attach(frame: Bytes, admitted: Admitted) -> Bytes {
-    struct Counted {
-        frame: Bytes,
-        _admitted: Admitted,
-    }
-
-    impl AsRef<[u8]> for Counted {
-        fn as_ref(&self) -> &[u8] {
-            &self.frame
-        }
-    }
-
-    Bytes::from_owner(Counted {
-        frame,
-        _admitted: admitted,
-    })
 }

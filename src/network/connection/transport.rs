@@ -14,11 +14,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 
 use super::address::Address;
-use super::admission::{self, Admission, LARGE_RESPONSE};
+use super::admission::{Admission, LARGE_RESPONSE};
 use super::duplex::{ReadHalf, WriteHalf};
 use super::error::{ClientError, not_kafka};
 use super::waiters::Waiters;
 use crate::security::tls;
+use klamm_base::memory;
 use klamm_protocol::frame::{self, Front, LENGTH_PREFIX};
 
 /// Number of bytes to read at a time while a frame is incomplete.
@@ -179,5 +180,5 @@ async fn large_frame(
         }
     }
     whole.advance(LENGTH_PREFIX);
-    Ok(Some(admission::attach(whole.freeze(), admitted)))
+    Ok(Some(memory::attach(whole.freeze(), admitted)))
 }

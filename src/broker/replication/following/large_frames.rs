@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use klamm_base::memory::Share;
+use klamm_base::memory::{Share, attach};
 
 /// Has a permit for each KiB.
 pub(super) struct LargeFrames(Arc<Semaphore>);
@@ -33,17 +33,6 @@ pub(super) enum Turn {
     Needless,
     Waiting(BoxFuture<'static, OwnedSemaphorePermit>),
     Granted(OwnedSemaphorePermit),
-}
-
-struct Counted {
-    frame: Bytes,
-    _memory: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for Counted {
-    fn as_ref(&self) -> &[u8] {
-        &self.frame
-    }
 }
 
 impl Turn {
@@ -71,10 +60,7 @@ impl Turn {
     /// Call it with each complete frame. The memory stays with its bytes.
     pub fn complete(&mut self, frame: Bytes) -> Bytes {
         match std::mem::take(self) {
-            Self::Granted(memory) => Bytes::from_owner(Counted {
-                frame,
-                _memory: memory,
-            }),
+            Self::Granted(memory) => attach(frame, memory),
             Self::Needless | Self::Waiting(_) => frame,
         }
     }
