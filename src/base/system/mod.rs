@@ -251,7 +251,7 @@ mod tests {
         let mut socket = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let _paused = listener.accept().unwrap();
         socket.set_nonblocking(true).unwrap();
-        system().limit_unsent(&socket2::SockRef::from(&socket), 32 << 10);
+        native::Native.limit_unsent(&socket2::SockRef::from(&socket), 32 << 10);
         let taken: usize = std::iter::from_fn(|| socket.write(&[0; 1 << 16]).ok()).sum();
         assert!(taken < 1 << 20, "{taken} bytes");
     }
