@@ -111,7 +111,7 @@ pub enum Bug {
     GarbageOfLaterUploads,
     /// A restore point is taken while transactions commit.
     CommitsNotHeld,
-    /// A restore keeps the commits after its restore point.
+    /// A restore adds later uploads, with their commits, to its restore point.
     LaterCommitsKept,
     /// A leader deletes objects that only a restore point needs.
     GarbageOfRestorePoints,

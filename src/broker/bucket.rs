@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use crate::Broker;
+use crate::closing::ClosingTopic;
 use crate::epoch_search::EpochSearch;
 use klamm_base::events::Actor;
 use klamm_base::ids::TimestampMs;
@@ -45,7 +46,14 @@ pub trait Bucket: Send + Sync {
 
     fn describe(&self, request: DescribeBucketRequest) -> Later<DescribeBucketResponse>;
 
-    fn take_over(&self, controller: ControllerHandle) -> Later<Result<(), ApiError>>;
+    fn take_over(
+        &self,
+        controller: ControllerHandle,
+        accepts_loss: bool,
+    ) -> Later<Result<(), ApiError>>;
+
+    /// Begins the last upload of a deleted topic. Never waits.
+    fn close(&self, topic: ClosingTopic);
 
     /// Takes effect before it returns, so that steps keep their order.
     fn step(&self, request: BackupStepRequest) -> Later<BackupStepResponse>;

@@ -5,6 +5,7 @@ pub mod access;
 pub mod api;
 pub mod bucket;
 pub mod client_metrics;
+pub mod closing;
 pub mod cluster_view;
 pub mod delivery;
 pub mod doctor;

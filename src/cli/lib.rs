@@ -24,6 +24,7 @@ mod moves;
 mod outcome;
 mod output;
 mod partitions;
+mod private;
 mod produce;
 mod quota;
 #[cfg(test)]

@@ -70,11 +70,11 @@ fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
         ClientError::Refused {
             code: ErrorCode::PolicyViolation,
             ..
-        } if command.starts_with("backup") => Some("'klamm cluster bucket' shows the state of the backup".into()),
+        } if command.starts_with("backup") => Some("'klamm backup status' shows the state of the backup".into()),
         ClientError::Refused {
             code: ErrorCode::TopicAlreadyExists,
             ..
-        } if command == "topic restore" => Some("if a client has created the topic again, 'klamm backup list' shows the time of the deleted one for --at".into()),
+        } if command == "topic restore" => Some("if a client has created the topic again, --replace takes the name back".into()),
         ClientError::Refused { code, subject, .. } => right(*code, subject, command, user),
         ClientError::NotKafka { reason, .. } if reason.contains("expects TLS") => Some(
             "use --ca FILE with the certificate authority of the cluster, or --tls if the system knows it".into(),

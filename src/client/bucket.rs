@@ -49,6 +49,12 @@ pub struct Backup {
     /// `remote.copy.interval.ms`.
     pub interval_seconds: f64,
     pub topics_without_backup: i32,
+    /// The time of a backup that the owner has written since this cluster was restored, or has lost the bucket.
+    pub newer_backup: Option<TimestampMs>,
+    /// The node is a temporary copy, which only reads the bucket.
+    pub is_temporary: bool,
+    /// How long a deletion can be undone; 0 if the last records of a deleted topic would be lost.
+    pub undo_seconds: f64,
     /// Whether all nodes know restore points.
     #[serde(skip)]
     pub has_points: bool,
@@ -112,6 +118,9 @@ impl Backup {
             obstacle: described.obstacle.clone(),
             interval_seconds: seconds(described.interval_ms),
             topics_without_backup: described.topics_without_backup,
+            newer_backup: Some(described.newer_ms).filter(|time| *time > 0),
+            is_temporary: described.is_temporary,
+            undo_seconds: seconds(described.undo_ms),
             has_points: described.has_points,
             nodes: nodes.collect(),
             topics: has_topics.then(|| topics.collect()),
@@ -120,7 +129,56 @@ impl Backup {
     }
 }
 
+/// What the bucket can bring back. The fields are those of the JSON of `klamm backup list`.
+#[derive(Clone, Debug, Serialize)]
+pub struct Contents {
+    /// The oldest first.
+    pub restore_points: Vec<RestorePoint>,
+    pub deleted_topics: Vec<DeletedTopic>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct RestorePoint {
+    pub time: TimestampMs,
+    pub is_complete: bool,
+    pub is_of_former_owner: bool,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct DeletedTopic {
+    pub name: String,
+    pub partitions: i32,
+    pub bytes: i64,
+    pub last_seen: TimestampMs,
+    /// It was uploaded to its end.
+    pub is_complete: bool,
+}
+
+impl From<ListBackupsResponse> for Contents {
+    fn from(listed: ListBackupsResponse) -> Self {
+        let points = listed.points.into_iter().map(|point| RestorePoint {
+            time: point.time_ms,
+            is_complete: point.is_complete,
+            is_of_former_owner: point.is_of_former_owner,
+        });
+        let topics = listed.deleted_topics.into_iter().map(|topic| DeletedTopic {
+            name: topic.name,
+            partitions: topic.partitions,
+            bytes: topic.bytes,
+            last_seen: topic.last_seen_ms,
+            is_complete: topic.is_whole,
+        });
+        Self {
+            restore_points: points.collect(),
+            deleted_topics: topics.collect(),
+        }
+    }
+}
+
 fn summary(described: &DescribeBucketResponse) -> String {
+    if described.is_temporary {
+        return "This is a temporary copy, which only reads the bucket.".to_owned();
+    }
     let age = span(described.age_ms as f64 / 1000.0);
     let mut text = match (described.is_owner, described.age_ms) {
         (false, 0) => "The cluster uploads nothing".to_owned(),
@@ -180,17 +238,17 @@ impl Client {
 
     /// Makes the cluster the only owner of the bucket of the node that gets the request. Call
     /// [`Self::backup`] first: other brokers do not know the request.
-    pub async fn take_bucket(&self) -> Result<(), ClientError> {
+    pub async fn take_bucket(&self, accepts_loss: bool) -> Result<(), ClientError> {
         let response = self
             .any()
             .await?
-            .send_version(&TakeBucketRequest {}, VERSION)
+            .send_version(&TakeBucketRequest { accepts_loss }, VERSION)
             .await?;
         checked(OWNER_SUBJECT, response.error_code, &response.error_message)
     }
 
     /// Call [`Self::backup`] first: other brokers do not know the request.
-    pub async fn list_backups(&self) -> Result<ListBackupsResponse, ClientError> {
+    pub async fn list_backups(&self) -> Result<Contents, ClientError> {
         self.retrying(async || {
             let response = self
                 .any()
@@ -198,7 +256,7 @@ impl Client {
                 .send_version(&ListBackupsRequest {}, VERSION)
                 .await?;
             checked(SUBJECT, response.error_code, &response.error_message)?;
-            Ok(response)
+            Ok(response.into())
         })
         .await
     }

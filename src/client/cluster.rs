@@ -21,6 +21,7 @@ use klamm_base::ids::BrokerId;
 use klamm_network::connection::Address;
 use klamm_network::connection::Connection;
 use klamm_network::connection::{ClientError, ClientOptions};
+use klamm_network::peer::handshake::cluster_id_at;
 use klamm_protocol::ApiRequest;
 
 /// A client of a cluster. Cheap until the first request: connections are opened when needed.
@@ -28,6 +29,8 @@ pub struct Client {
     options: ClientOptions,
     bootstrap: Vec<Address>,
     inside: Option<Inside>,
+    /// See [`Self::of_one_cluster`].
+    compares_cluster_ids: bool,
     state: Mutex<State>,
 }
 
@@ -49,6 +52,8 @@ struct State {
     /// The addresses of the brokers, from the latest metadata.
     brokers: HashMap<BrokerId, Address>,
     controller: Option<BrokerId>,
+    /// From the first metadata.
+    cluster_id: Option<String>,
     /// Addresses to which a connection has succeeded.
     reached: HashSet<Address>,
     /// Addresses whose last connection has left a request unanswered, or whose broker has left the metadata.
@@ -108,7 +113,17 @@ impl Client {
             options,
             bootstrap,
             inside: None,
+            compares_cluster_ids: false,
             state: Mutex::default(),
+        }
+    }
+
+    /// Like [`Self::new`], but each further connection must lead to the cluster that has answered first. A copy of
+    /// a cluster may advertise the addresses of its original.
+    pub fn of_one_cluster(bootstrap: Vec<Address>, options: ClientOptions) -> Self {
+        Self {
+            compares_cluster_ids: true,
+            ..Self::new(bootstrap, options)
         }
     }
 
@@ -118,6 +133,7 @@ impl Client {
             options,
             bootstrap: Vec::new(),
             inside: Some(inside),
+            compares_cluster_ids: false,
             state: Mutex::default(),
         }
     }
@@ -125,13 +141,20 @@ impl Client {
     /// A client like this one, with connections of its own. Responses arrive in order, so requests that
     /// wait would delay all others.
     pub fn another(&self) -> Self {
+        self.another_with(self.options.clone())
+    }
+
+    pub(crate) fn another_with(&self, options: ClientOptions) -> Self {
+        let state = self.state.lock();
         Self {
-            options: self.options.clone(),
+            options,
+            compares_cluster_ids: self.compares_cluster_ids,
             bootstrap: self.bootstrap.clone(),
             inside: self.inside.clone(),
             // The bootstrap servers may be down by now.
             state: Mutex::new(State {
-                brokers: self.state.lock().brokers.clone(),
+                brokers: state.brokers.clone(),
+                cluster_id: state.cluster_id.clone(),
                 ..State::default()
             }),
         }
@@ -361,6 +384,9 @@ impl Client {
         let brokers = metadata.brokers.iter();
         state.set_brokers(brokers.map(|(&id, it)| (id, it.address.clone())).collect());
         state.controller = metadata.controller;
+        if state.cluster_id.is_none() {
+            state.cluster_id.clone_from(&metadata.cluster_id);
+        }
         Ok(metadata)
     }
 
@@ -420,6 +446,9 @@ impl Client {
         }
         self.state.lock().forget_unusable();
         let opened = connect(address, &self.options).await;
+        if let Ok(connection) = &opened {
+            self.compare_cluster_id(address, connection).await?;
+        }
         let mut state = self.state.lock();
         let connection = Arc::new(opened.map_err(|error| match error {
             ClientError::Connect { .. } | ClientError::ConnectTimeout { .. }
@@ -437,6 +466,26 @@ impl Client {
             .connections
             .insert(address.clone(), connection.clone());
         Ok(connection)
+    }
+
+    async fn compare_cluster_id(
+        &self,
+        address: &Address,
+        connection: &Connection,
+    ) -> Result<(), ClientError> {
+        let known = self.state.lock().cluster_id.clone();
+        if self.compares_cluster_ids
+            && let Some(expected) = known
+            && let Some(found) = cluster_id_at(connection).await?
+            && found != expected
+        {
+            return Err(ClientError::OtherCluster {
+                address: address.clone(),
+                expected,
+                found,
+            });
+        }
+        Ok(())
     }
 }
 

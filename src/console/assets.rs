@@ -22,7 +22,7 @@ static FILES: &[(&str, &[u8])] = files! {
     "lib/html.js" "lib/json.js" "lib/lag.js" "lib/route.js" "lib/shell.js" "lib/store.js"
     "screens/problems.js" "screens/empty-topic.js" "screens/redrive.js" "lib/session.js"
     "lib/fields.js" "lib/pattern.js" "screens/message-command.js" "screens/message-look.js"
-    "screens/acls.js" "screens/dead-letters.js" "screens/events.js"
+    "screens/acls.js" "screens/backup.js" "screens/dead-letters.js" "screens/events.js"
     "screens/group.js" "screens/groups.js"
     "screens/login.js" "screens/message-list.js" "screens/message-query.js"
     "screens/message-toolbar.js" "screens/message.js" "screens/messages.js"
@@ -33,7 +33,7 @@ static FILES: &[(&str, &[u8])] = files! {
     "ui/caveat.js"
     "ui/chart.js" "ui/code.js" "ui/controls.js" "ui/dialog.js" "ui/frame.js" "ui/icon.js"
     "ui/jump.js" "ui/objection.js" "ui/page.js" "ui/schema.js" "ui/states.js" "ui/table.js" "ui/throughput.js"
-    "ui/toast.js"
+    "ui/toast.js" "ui/undo.js"
     "vendor/LICENSES.txt" "vendor/hooks.js" "vendor/htm.js" "vendor/preact.js"
 };
 

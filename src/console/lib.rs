@@ -5,6 +5,7 @@
 
 mod access;
 mod assets;
+mod backup;
 mod cluster;
 mod command_login;
 mod dead_letters;
@@ -52,6 +53,16 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
         .needs(Describe, On::Cluster);
     all.add(Method::GET, "/throughput", throughput::get)
         .needs(Describe, TOPIC);
+
+    all.add(Method::GET, "/backup", backup::get)
+        .needs(Describe, On::Cluster);
+    all.add(Method::GET, "/topics/{topic}/undo", backup::undo)
+        .needs(Describe, On::Cluster);
+    all.add(Method::POST, "/restore-preview", backup::preview)
+        .needs(Alter, On::Cluster)
+        .is_reading = true;
+    all.add(Method::POST, "/restore", backup::restore)
+        .needs(Alter, On::Cluster);
 
     all.add(Method::GET, "/topics", topics::list);
     all.add(Method::POST, "/topics", topics::create)

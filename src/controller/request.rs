@@ -218,9 +218,9 @@ requests! {
     Question ListPartitionReassignmentsRequest |c, request, at, _| Ok(c.list_partition_reassignments(at.draft, request));
     Change CreateTopicsRequest |c, request, at, _| c.create_topics(at.draft, request);
     Change ChangeLinksRequest |c, request, at, _| c.change_links(at.draft, request, at.wall_ms);
-    Change BeginRestoreRequest |c, request, at, _| c.begin_restore(at.draft, request);
+    Change BeginRestoreRequest |c, request, at, _| c.begin_restore(at.draft, request, at.wall_ms);
     Broker ReportRestoreRequest |_, request, at, _| report_restore(at.draft, request);
-    Change DeleteTopicsRequest |c, request, at, call| c.delete_topics(at.draft, request, call.version);
+    Change DeleteTopicsRequest |c, request, at, call| c.delete_topics(at.draft, request, call.version, at.wall_ms);
     Change CreatePartitionsRequest |c, request, at, _| c.create_partitions(at.draft, request);
     Change AlterConfigsRequest |c, request, at, _| c.alter_configs(at.draft, request);
     Change IncrementalAlterConfigsRequest |c, request, at, _| c.incremental_alter_configs(at.draft, request);

@@ -22,6 +22,7 @@ pub mod log;
 pub mod mailbox;
 pub mod parked;
 pub mod partition_log;
+pub mod positions;
 pub mod runtime;
 pub mod shard;
 pub mod shards;

@@ -70,6 +70,8 @@ pub enum StartError {
     MoreOpen(String),
     #[error("{0}")]
     Rejected(#[from] Rejection),
+    #[error("{0}. {advice}", advice = crate::advertised::ADVICE)]
+    Occupied(crate::advertised::Occupied),
     #[error("the node was stopped before it served")]
     Stopped,
     #[error("cannot set aside the unused cluster in {}: {source}. Empty the directory, and start again", dir.display())]

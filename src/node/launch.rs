@@ -19,6 +19,8 @@ pub struct Launch {
     pub first_records: Vec<MetadataRecord>,
     /// Whether `cluster.secret` comes from the user, so that it is the same after the loss of a disk.
     pub has_chosen_secret: bool,
+    /// The node was made from a backup for one test. It only reads the bucket.
+    pub is_temporary_copy: bool,
     /// Ends a start that waits for other nodes. The logs are closed cleanly.
     pub give_up: CancellationToken,
 }
@@ -31,6 +33,7 @@ impl Launch {
             settings,
             logging: None,
             first_records: Vec::new(),
+            is_temporary_copy: false,
             give_up: CancellationToken::new(),
         }
     }

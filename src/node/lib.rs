@@ -11,6 +11,7 @@
 //! Invariant: logs are closed after everything that writes to them has stopped.
 
 mod addresses;
+mod advertised;
 mod assembly;
 mod catching_up;
 mod contacts;

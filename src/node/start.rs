@@ -5,13 +5,16 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use super::addresses::{self, OwnListeners};
+use super::advertised::Watch;
 use super::identity::{self, Identity};
 use super::listening::{Sockets, bind, serve};
 use super::unused::Existing;
@@ -107,7 +110,18 @@ pub(super) fn start(
         let (sockets, for_http) = bind(&config)?;
         let (identity, sockets) = start.identify(settings, sockets, caller).await?;
         let assembled = start.assemble(identity, sockets, for_http).await?;
+        let watch = Watch::new(&assembled.broker, &assembled.config, &assembled.bound);
+        let (first_look, occupied) = oneshot::channel();
+        let watching = start
+            .stop
+            .clone()
+            .run_until_cancelled_owned(watch.run(first_look));
+        start.vital("advertised-address", watching.map(drop));
         let mut node = start.join(assembled).await?;
+        if let Ok(Some(occupied)) = occupied.await {
+            node.stop().await;
+            return Err(StartError::Occupied(occupied));
+        }
         (node.http, node.first_start) = (http, first_start);
         stop_on_error.disarm();
         Ok(node)
@@ -273,7 +287,8 @@ impl Start {
         klamm_base::system::system().return_large_blocks_at_once();
         let connections = Arc::new(Connections::default());
         let (tasks, stop) = (&self.tasks, &self.stop);
-        let tier = Tier::start(&broker, self.launch.machine.store.clone(), tasks, stop);
+        let store = self.launch.machine.store.clone();
+        let tier = Tier::start(&broker, store, self.launch.is_temporary_copy, tasks, stop);
         let stop_serving = stop.child_token();
         let mut serve = || {
             let bound = std::mem::take(&mut bound);

@@ -83,6 +83,9 @@ fields! {
         /// The name of the oldest restore point that is kept; empty if there is none.
         oldest: String,
         obstacle: Option<String>,
+        /// The name of the newest snapshot, and the URL of the bucket that has it. Release 0.5 sends neither.
+        [tag 0] newest: String,
+        [tag 1] url: String,
     }
 
     SuspectObject {
@@ -159,13 +162,15 @@ fields! {
         is_of_former_owner: bool,
     }
 
-    /// A topic that a restore point has, and the cluster has not.
+    /// A topic that the bucket has, and the cluster has not.
     DeletedTopic {
         name: String,
         partitions: i32,
         bytes: i64,
         /// The last time for `--at` that has it.
         last_seen_ms: i64,
+        /// It was uploaded to its end.
+        [tag 0] is_whole: bool,
     }
 
     ListBackupsResponse {
@@ -206,6 +211,8 @@ fields! {
         /// Verify has read them. For Purge, the restore points that were deleted.
         objects: i64,
         bytes: i64,
+        /// For Purge: the topics that stay, because they were left out of a restore and never deleted.
+        [tag 0] kept_topics: Vec<String>,
     }
 
     RunBackupResponse {

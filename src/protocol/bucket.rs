@@ -24,6 +24,13 @@ fields! {
         uploads: Uploads,
     }
 
+    /// A partition of a deleted topic is uploaded to its end.
+    WholePartition {
+        topic_id: Uuid,
+        partition: i32,
+        bytes: i64,
+    }
+
     ChangeBucketRequest {
         broker_id: i32,
         broker_epoch: i64,
@@ -37,6 +44,9 @@ fields! {
         deleted_ms: i64,
         /// Deleted topics that have no objects any more.
         emptied: Vec<Uuid>,
+        /// Deleted topics that a purge is about to erase. Needs level 4, like the next field.
+        [tag 0] purged: Vec<Uuid>,
+        [tag 1] whole: Vec<WholePartition>,
     }
 
     /// The metadata shows what has been accepted.
@@ -92,9 +102,18 @@ fields! {
         [tag 1] point_ms: i64,
         /// Why the last attempt gave no complete restore point, as part of a sentence.
         [tag 2] obstacle: Option<String>,
+        /// The time of a snapshot that another owner has written, and that this cluster does not know; 0 without one.
+        [tag 3] newer_ms: i64,
+        /// The node is a temporary copy, which only reads the bucket.
+        [tag 4] is_temporary: bool,
+        /// How long a topic with uploads can be restored after its deletion; 0 if its last records would be lost.
+        [tag 5] undo_ms: i64,
     }
 
-    TakeBucketRequest {}
+    TakeBucketRequest {
+        /// Even if the bucket has a newer backup than the cluster knows.
+        [tag 0] accepts_loss: bool,
+    }
 
     TakeBucketResponse {
         error_code: i16,

@@ -13,6 +13,24 @@ pub const RESTORE_TAG: i32 = 10_002;
 /// RestoreTopic is decoded before its rights are checked.
 pub(crate) const MAX_REQUEST_BYTES: usize = 64 << 10;
 
+/// What a restore returns of a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// One restore point.
+    Point,
+    /// All uploads up to a time.
+    Uploads,
+    /// A deleted topic, as it was at its deletion.
+    Deletion,
+}
+
+impl Scope {
+    pub fn from_code(code: i8) -> Option<Self> {
+        let all = [Self::Point, Self::Uploads, Self::Deletion];
+        all.into_iter().find(|scope| *scope as i8 == code)
+    }
+}
+
 fields! {
     RestoreTopicRequest {
         /// The name in the backup.
@@ -23,6 +41,13 @@ fields! {
         /// They replace those of the backup.
         configs: Vec<Setting>,
         is_dry_run: bool,
+        /// All uploads, and not only a restore point. The tagged fields need level 4.
+        [tag 0] is_latest: bool,
+        /// Deletes the topic that has the name.
+        [tag 1] replaces: bool,
+        [tag 2] accepts_missing: bool,
+        /// 0 for those of the original.
+        [tag 3] replicas: i16,
     }
 
     RestoreTopicResponse {
@@ -42,18 +67,37 @@ fields! {
         expired_before_ms: Option<i64>,
         /// All records that were acknowledged before this time are restored; 0 if that is unknown.
         complete_ms: i64,
-        /// Transactions that were committed after the restore point are aborted.
+        /// Only release 0.5 sets it, if it aborts transactions that were committed after the restore point.
         has_later_commits: bool,
         /// A partition is larger than `retention.bytes`.
         exceeds_retention_bytes: bool,
         /// The last times of other deleted topics with the same name.
         other_deletions_ms: Vec<i64>,
+        /// With an error: the nodes are still uploading the end of the deleted topic, so the request can be repeated.
+        [tag 0] is_closing: bool,
+        /// A [`Scope`].
+        [tag 1] scope: i8,
+        /// Offsets of the topic that the bucket has, and that are not restored.
+        [tag 2] later_offsets: i64,
+        /// The time that restores them, if the topic was deleted.
+        [tag 3] deleted_ms: Option<i64>,
+        /// The partitions of a deleted topic that may lack their last records.
+        [tag 4] incomplete: Vec<i32>,
+        /// Transactions that were open at the deletion, and are aborted because their outcome is unknown.
+        [tag 5] unknown_transactions: i32,
+        [tag 6] lacks_groups: bool,
+        /// The number of objects that become gaps.
+        [tag 7] missing_objects: i32,
+        /// A topic with this name is deleted.
+        [tag 8] replaces: bool,
     }
 
     DescribeRestoreRequest {
         topic_id: Uuid,
         /// Only what the receiving node does itself.
         is_local: bool,
+        /// Asks only for `is_closing` and `room`. The topic is then the one in the backup.
+        [tag 0] is_before: bool,
     }
 
     DescribeRestoreResponse {
@@ -63,6 +107,10 @@ fields! {
         copied: i64,
         /// Why the restore makes no progress, as sentences.
         problems: Vec<String>,
+        /// The node is still uploading the end of the deleted topic, or waits for one of its transactions.
+        [tag 0] is_closing: bool,
+        /// The bytes that a restore may write on the node; −1 if that is unknown.
+        [tag 1] room: i64 = -1,
     }
 
     BeginRestoreRequest {
@@ -78,6 +126,9 @@ fields! {
         replication_factor: i16,
         configs: Vec<Setting>,
         is_dry_run: bool,
+        /// The tagged fields need level 4.
+        [tag 0] replaces: bool,
+        [tag 1] accepts_missing: bool,
     }
 
     BeginRestoreResponse {

@@ -11,7 +11,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 
 use klamm_base::disk::{Disk, Space};
 
@@ -19,18 +19,28 @@ use klamm_base::disk::{Disk, Space};
 const LARGEST_SHARE: u64 = 20;
 /// Work in the background leaves one part in this many free above the floor, and at most these bytes.
 const MARGIN_SHARE: u64 = 10;
-const MAX_MARGIN: u64 = 16 << 30;
+const MAX_MARGIN: u64 = 4 << 30;
+/// For this many refreshes after work in the background was stopped, the directory wants room.
+const WANTED_FOR: u32 = 30;
 
-/// Producers are rejected because the disk is nearly full.
+/// A write is rejected because the disk is nearly full.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "log directory {} has {free} bytes of free space; producers are rejected if less than {floor} would remain (log.dir.min.free.bytes)",
-    path.display()
+    "log directory {} has {free} bytes of free space; {} if less than {floor} would remain{}",
+    path.display(),
+    if *is_background { "restores, links and moves wait" } else { "producers are rejected" },
+    if *is_background { ", which is left to producers" } else { " (log.dir.min.free.bytes)" }
 )]
 pub struct NoRoom {
     pub path: PathBuf,
     pub free: u64,
     pub floor: u64,
+    pub is_background: bool,
+}
+
+/// The bytes that work in the background may write to a file system, if `log.dir.min.free.bytes` is `min_free`.
+pub fn background_room(space: Space, min_free: u64) -> u64 {
+    Measured::of(space, min_free).background_room()
 }
 
 /// The free space of a log directory; see the module.
@@ -41,6 +51,10 @@ pub(super) struct Room {
     /// Bytes that clients may write before the next request to the file system.
     budget: AtomicI64,
     low: AtomicBool,
+    /// At the last request to the file system.
+    margin: AtomicU64,
+    /// Counts down from [`WANTED_FOR`].
+    wanted_for: AtomicU32,
 }
 
 impl Room {
@@ -54,30 +68,55 @@ impl Room {
         self.low.load(Ordering::Relaxed)
     }
 
+    /// Whether producers or work in the background wait for space.
+    pub fn is_wanted(&self) -> bool {
+        self.is_low() || self.wanted_for.load(Ordering::Relaxed) > 0
+    }
+
     /// Whether `bytes` can be reserved without limiting producers soon.
     pub fn is_ample_for(&self, bytes: u64) -> bool {
         self.min_free.load(Ordering::Relaxed) == 0
             || self.budget.load(Ordering::Relaxed) >= (bytes as i64).saturating_mul(4)
     }
 
-    /// Whether `bytes` fit above the floor. True if the file system does not report its free space.
-    pub fn fits(&self, bytes: u64, disk: &dyn Disk, path: &Path) -> bool {
-        let measured = self.look(disk, path).ok();
-        measured.is_none_or(|Measured { free, floor }| free.saturating_sub(floor) >= bytes)
-    }
-
     /// Whether `bytes` leave half of the reserve. True if the file system does not report its free space.
     pub fn fits_into_reserve(&self, bytes: u64, disk: &dyn Disk, path: &Path) -> bool {
         let measured = self.look(disk, path).ok();
-        measured.is_none_or(|Measured { free, floor }| free.saturating_sub(floor / 2) >= bytes)
+        measured.is_none_or(|Measured { free, floor, .. }| free.saturating_sub(floor / 2) >= bytes)
     }
 
-    /// Whether `bytes` fit, and leave producers much room. True if the file system does not report its free space.
-    pub fn fits_in_background(&self, bytes: u64, disk: &dyn Disk, path: &Path) -> bool {
-        let margin = disk
-            .space(path)
-            .map_or(0, |space| (space.total / MARGIN_SHARE).min(MAX_MARGIN));
-        !self.is_low() && self.fits(bytes.saturating_add(margin), disk, path)
+    /// The bytes that fit, and leave producers much room. `None` if the file system does not report its free space.
+    pub fn in_background(&self, disk: &dyn Disk, path: &Path) -> Option<u64> {
+        let room = self.look(disk, path).ok()?.background_room();
+        Some(if self.is_low() { 0 } else { room })
+    }
+
+    /// Checks whether a restore, link, download or move may write `bytes`.
+    pub fn admit_in_background(
+        &self,
+        bytes: u64,
+        disk: &dyn Disk,
+        path: &Path,
+    ) -> Result<(), NoRoom> {
+        // At least twice the budget is free above the floor.
+        let left = self.budget.fetch_sub(bytes as i64, Ordering::Relaxed) - bytes as i64;
+        if bytes == 0 || left > (self.margin.load(Ordering::Relaxed) / 2) as i64 {
+            return Ok(());
+        }
+        let Ok(measured) = self.look(disk, path) else {
+            return Ok(());
+        };
+        if measured.background_room() < bytes {
+            self.wanted_for.store(WANTED_FOR, Ordering::Relaxed);
+            return Err(NoRoom {
+                path: path.to_owned(),
+                free: measured.free,
+                floor: measured.floor + measured.margin,
+                is_background: true,
+            });
+        }
+        self.budget.fetch_sub(bytes as i64, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Checks whether a client may write `bytes`.
@@ -91,7 +130,7 @@ impl Room {
         }
         // If the file system does not report its free space, the write itself fails when the disk
         // is full.
-        let Ok(Measured { free, floor }) = self.look(disk, path) else {
+        let Ok(Measured { free, floor, .. }) = self.look(disk, path) else {
             return Ok(());
         };
         if free.saturating_sub(floor) < bytes as u64 {
@@ -101,6 +140,7 @@ impl Room {
                 path: path.to_owned(),
                 free,
                 floor,
+                is_background: false,
             });
         }
         self.budget.fetch_sub(bytes, Ordering::Relaxed);
@@ -109,9 +149,11 @@ impl Room {
 
     /// Updates the free space: regularly, and after deletions.
     pub fn refresh(&self, disk: &dyn Disk, path: &Path) {
+        let count_down = |left: u32| left.checked_sub(1);
+        let _ = (self.wanted_for).fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
         if self.min_free.load(Ordering::Relaxed) == 0 {
             self.low.store(false, Ordering::Relaxed);
-        } else if let Ok(Measured { free, floor }) = self.look(disk, path) {
+        } else if let Ok(Measured { free, floor, .. }) = self.look(disk, path) {
             // After it was low, the free space must be well above the floor to count as sufficient
             // again. Otherwise producers with large records would toggle the state constantly.
             let wanted = if self.is_low() {
@@ -124,14 +166,11 @@ impl Room {
     }
 
     fn look(&self, disk: &dyn Disk, path: &Path) -> io::Result<Measured> {
-        let Space { total, free } = disk.space(path)?;
-        let floor = self
-            .min_free
-            .load(Ordering::Relaxed)
-            .min(total / LARGEST_SHARE);
-        let above = i64::try_from(free.saturating_sub(floor)).unwrap_or(i64::MAX);
-        self.budget.store(above / 2, Ordering::Relaxed);
-        Ok(Measured { free, floor })
+        let measured = Measured::of(disk.space(path)?, self.min_free.load(Ordering::Relaxed));
+        let above = measured.free.saturating_sub(measured.floor);
+        self.budget.store((above / 2) as i64, Ordering::Relaxed);
+        self.margin.store(measured.margin, Ordering::Relaxed);
+        Ok(measured)
     }
 
     fn tell(&self, low: bool, path: &Path, free: u64, floor: u64) {
@@ -151,6 +190,21 @@ impl Room {
 struct Measured {
     free: u64,
     floor: u64,
+    margin: u64,
+}
+
+impl Measured {
+    fn of(Space { total, free }: Space, min_free: u64) -> Self {
+        Self {
+            free,
+            floor: min_free.min(total / LARGEST_SHARE),
+            margin: (total / MARGIN_SHARE).min(MAX_MARGIN),
+        }
+    }
+
+    fn background_room(&self) -> u64 {
+        self.free.saturating_sub(self.floor + self.margin)
+    }
 }
 
 #[cfg(test)]
@@ -186,7 +240,8 @@ mod tests {
             NoRoom {
                 path: root.into(),
                 free: 100,
-                floor: 50
+                floor: 50,
+                is_background: false
             },
             "50 bytes are free above the floor, 60 were requested"
         );
@@ -200,6 +255,23 @@ mod tests {
         room.refresh(&disk, root);
         assert!(!room.is_low());
         assert_eq!(room.admit(60, &disk, root), Ok(()));
+    }
+
+    #[test]
+    fn work_in_the_background_leaves_a_tenth_of_the_disk_to_producers() {
+        let disk = SimulatedDisk::default();
+        disk.set_capacity(Some(1000));
+        let (room, root) = (room(50), Path::new("/"));
+        let file = disk.open(Path::new("/f"), OpenMode::ReadWrite).unwrap();
+        let mut written = 0;
+        while room.admit_in_background(10, &disk, root).is_ok() {
+            let bytes = [io::IoSlice::new(&[0; 10])];
+            file.write_all_at(&bytes, written).unwrap();
+            written += 10;
+        }
+        assert_eq!(written, 850);
+        assert!(room.is_wanted() && !room.is_low());
+        assert_eq!(room.admit(100, &disk, root), Ok(()));
     }
 
     #[test]

@@ -78,7 +78,7 @@ mod write_back;
 pub use directory::{DirectoryOffline, LogDirectory, OfflineListener};
 pub use error::{AppendError, LogError, ReadError};
 pub use file_cache::FileCache;
-pub use free_space::NoRoom;
+pub use free_space::{NoRoom, background_room};
 pub use loader::LastStop;
 pub use log::{
     Cut, FetchDataInfo, Log, LogAppendInfo, LogSettings, ProducerLimit, ReadPlan,

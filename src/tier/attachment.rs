@@ -9,6 +9,7 @@ use crate::restore;
 use klamm_base::events::Actor;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_broker::bucket::{Bucket, Search};
+use klamm_broker::closing::ClosingTopic;
 use klamm_controller::ControllerHandle;
 use klamm_coordinator::shards::Later;
 use klamm_protocol::backup::{
@@ -75,10 +76,20 @@ impl Bucket for Attachment {
         self.with(stopping, |tier| async move { tier.describe(request).await })
     }
 
-    fn take_over(&self, controller: ControllerHandle) -> Later<Result<(), ApiError>> {
+    fn take_over(
+        &self,
+        controller: ControllerHandle,
+        accepts_loss: bool,
+    ) -> Later<Result<(), ApiError>> {
         self.with(Err(STOPPING.into()), |tier| async move {
-            tier.take_over(&controller).await
+            tier.take_over(&controller, accepts_loss).await
         })
+    }
+
+    fn close(&self, topic: ClosingTopic) {
+        if let Some(tier) = self.0.upgrade() {
+            tier.close(topic);
+        }
     }
 
     fn step(&self, request: BackupStepRequest) -> Later<BackupStepResponse> {

@@ -8,6 +8,7 @@ use crate::format::names::{SnapshotKind, SnapshotName, UNFINISHED};
 use crate::store::Listed;
 use crate::upload::HOLD_MS;
 use klamm_base::ids::TimestampMs;
+use klamm_base::metadata::MetadataImage;
 
 /// Of more restore points, the older ones are thinned out to one in a minute.
 const MAX_POINTS: usize = 2000;
@@ -70,6 +71,23 @@ impl Catalog {
     pub fn add(&mut self, name: SnapshotName) {
         self.names.push(name);
         self.names.sort_unstable();
+    }
+
+    /// The newest snapshot, if another cluster has written it after this one was restored, or has lost the bucket.
+    pub fn newer_than_known(&self, image: &MetadataImage) -> Option<SnapshotName> {
+        let (newest, claim) = (*self.names.last()?, image.bucket().claim()?);
+        let is_of_claim = |name: &SnapshotName| name.token == claim.token;
+        let is_newer = if !self.names.iter().any(is_of_claim) {
+            // The cluster has never had this bucket.
+            false
+        } else if image.own_claim().is_some() {
+            !is_of_claim(&newest)
+        } else if claim.known_snapshot > 0 {
+            newest.number > claim.known_snapshot
+        } else {
+            newest.time > image.cluster()?.created_ms
+        };
+        is_newer.then_some(newest)
     }
 
     pub fn is_held(&self, name: SnapshotName) -> bool {

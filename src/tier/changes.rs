@@ -42,6 +42,8 @@ pub fn matter_for_restore(old: &MetadataImage, new: &MetadataImage) -> bool {
         || old.configs() != new.configs()
         || old.access() != new.access()
         || old.links() != new.links()
+        || old.schema_ids() != new.schema_ids()
+        || !old.bucket().has_same_restorable_topics(new.bucket())
         || has_completed_restore(old, new)
 }
 

@@ -29,7 +29,6 @@ impl Tier {
     /// Never returns.
     pub(crate) async fn raise_concerns(self: Arc<Self>) {
         loop {
-            sleep(INTERVAL).await;
             self.shrink_cache();
             self.abandon_silent_cut();
             self.forget_past_troubles();
@@ -40,6 +39,7 @@ impl Tier {
             concerns.replace(LATE, only(self.late().filter(|_| unusable.is_none())));
             concerns.replace(UNUSABLE, only(unusable));
             concerns.replace(BAD_OBJECT, self.bad_objects());
+            sleep(INTERVAL).await;
         }
     }
 
@@ -67,7 +67,7 @@ impl Tier {
     }
 
     fn unusable(&self) -> Option<Concern> {
-        let obstacle = self.ownership.lock().obstacle()?;
+        let obstacle = self.obstacle().filter(|_| !self.is_temporary)?;
         let needs_it = |led: &Led| led.state.config.is_uploaded() || led.state.has_released;
         // Only the controller's node writes the metadata and the restore points.
         let is_keeper = || {
@@ -129,6 +129,10 @@ impl Tier {
                 "delete the objects of deleted topics",
                 troubles.deleted_topics.as_ref(),
             ),
+            (
+                "upload the end of a deleted topic, whose files stay meanwhile",
+                troubles.endings.as_ref().filter(|it| is_recent(it, now)),
+            ),
             // The partition may have another leader by now.
             (
                 "delete objects",
@@ -146,12 +150,15 @@ impl Tier {
         let (what, why) = upload.or(other).or(repeated)?;
         Some(Concern {
             problem: format!("Node {} cannot {what}: {why}.", self.broker.id),
-            advice: "The node keeps trying. Meanwhile, new records may have no backup, and tiered topics fill the disks. `klamm cluster bucket` shows what waits.".into(),
+            advice: "The node keeps trying. Meanwhile, new records may have no backup, and tiered topics fill the disks. `klamm backup status` shows what waits.".into(),
         })
     }
 
     fn late(&self) -> Option<Concern> {
         let interval_ms = self.broker.config().bucket.copy_interval_ms;
+        if self.is_temporary {
+            return None;
+        }
         if !self.has_points() {
             return self.late_upload(interval_ms);
         }
@@ -174,7 +181,7 @@ impl Tier {
         };
         Some(Concern {
             problem: format!("The backup has had no complete restore point for {} minutes: {why}.", age.ms / 60_000),
-            advice: "`klamm backup now` names all partitions that are behind, and `klamm cluster bucket` shows what waits. The first upload of existing records takes a while.".into(),
+            advice: "`klamm backup now` names all partitions that are behind, and `klamm backup status` shows what waits. The first upload of existing records takes a while.".into(),
         })
     }
 
@@ -190,11 +197,11 @@ impl Tier {
             && state.waiting_bytes > 0
             && state.stable_end == state.high_watermark
         {
-            "Only records that all in-sync replicas have are uploaded. Check the partition's replicas, and the speed of uploads with `klamm cluster bucket`."
+            "Only records that all in-sync replicas have are uploaded. Check the partition's replicas, and the speed of uploads with `klamm backup status`."
         } else if state.stable_end < state.high_watermark {
-            "Records after an open transaction are not uploaded; `klamm transaction find-hanging` finds one that hangs. Otherwise, check the speed of uploads with `klamm cluster bucket`."
+            "Records after an open transaction are not uploaded; `klamm transaction find-hanging` finds one that hangs. Otherwise, check the speed of uploads with `klamm backup status`."
         } else {
-            "The first upload of existing records takes a while. If `klamm cluster bucket` shows no progress, check the network and remote.log.manager.copy.max.bytes.per.second."
+            "The first upload of existing records takes a while. If `klamm backup status` shows no progress, check the network and remote.log.manager.copy.max.bytes.per.second."
         };
         Some(Concern {
             problem: format!(

@@ -7,7 +7,8 @@ use tracing::{info, warn};
 
 use crate::Tier;
 use crate::cluster::ROUND_INTERVAL;
-use crate::format::names::{Object, topic_folder};
+use crate::format::names::{ending_path, is_of_topic, topic_folder};
+use crate::restore::{self, NEVER_DELETED};
 use crate::store::StoreError;
 use crate::troubles::Failing;
 use klamm_base::ids::{TimestampMs, TopicId};
@@ -21,11 +22,17 @@ const OBJECTS_PER_LISTING: usize = 5000;
 impl Tier {
     /// Never returns.
     pub(crate) async fn keep_deleting_topics(self: Arc<Self>) {
+        let mut has_kept_offsets = None;
         loop {
             sleep(ROUND_INTERVAL.min(self.interval() / 2)).await;
             let mut result = Ok(());
             if self.is_controller() && self.is_owner() {
                 result = self.empty_deleted_topics(false).await;
+                let generation = Some(self.ownership.lock().generation);
+                if result.is_ok() && has_kept_offsets != generation {
+                    result = self.keep_offsets_of_left_out_topics().await;
+                    has_kept_offsets = generation.filter(|_| result.is_ok());
+                }
             }
             let failing = &mut self.troubles.lock().deleted_topics;
             match result {
@@ -37,6 +44,22 @@ impl Tier {
                 }
             }
         }
+    }
+
+    /// The logs with the groups of a former owner become garbage, but the topics that were left out of its restore stay.
+    pub(crate) async fn keep_offsets_of_left_out_topics(&self) -> Result<(), StoreError> {
+        let (catalog, image) = (
+            self.read_catalog().await?,
+            Arc::clone(&self.broker.metadata.image()),
+        );
+        for (id, ending) in restore::left_out_endings(self.objects()?, &catalog, &image).await? {
+            self.put(
+                ending_path(id, NEVER_DELETED, self.broker.id),
+                ending.encode(),
+            )
+            .await?;
+        }
+        Ok(())
     }
 
     /// A purge empties all of them at once.
@@ -99,10 +122,7 @@ impl Tier {
                 .objects()?
                 .list_some(folder.clone(), OBJECTS_PER_LISTING);
             let listed = listing.await?;
-            let own = listed.iter().filter(|it| {
-                let name = it.name.split_once('/');
-                name.is_some_and(|(_, name)| Object::parse(name).is_some())
-            });
+            let own = listed.iter().filter(|it| is_of_topic(&it.name));
             let names: Vec<String> = own.map(|it| format!("{folder}/{}", it.name)).collect();
             self.delete(&names).await?;
             objects += names.len();

@@ -27,6 +27,9 @@ impl Tier {
         if !self.has_bucket(&image) {
             return DescribeBucketResponse::default();
         }
+        if self.is_temporary {
+            return self.describe_here();
+        }
         let is_surveyed = self.uploader.catch_up().await;
         let mut all = self.describe_here();
         if !is_surveyed && all.has_points {
@@ -108,10 +111,16 @@ impl Tier {
         });
         let topics = sums(topics.collect());
         let uploaded = led.values().filter(|led| led.state.config.is_uploaded());
-        let problem = match &ownership.standing {
+        let unclaimed = match &ownership.standing {
             Standing::Waiting => Some("the cluster has not claimed the bucket yet, which needs this version of klamm on all nodes".into()),
-            _ => ownership.obstacle().map(|obstacle| obstacle.problem),
+            _ => None,
         };
+        let problem = self
+            .obstacle()
+            .map(|obstacle| obstacle.problem)
+            .or(unclaimed);
+        let keeps_deleted = self.broker.metadata.image().klamm_version() >= 4
+            && ownership.standing == Standing::Owner;
         let mut described = DescribeBucketResponse {
             has_bucket: true,
             owners: ownership
@@ -133,9 +142,18 @@ impl Tier {
                 problem,
             }],
             topics,
+            newer_ms: ownership.newer_ms.unwrap_or(0),
+            is_temporary: self.is_temporary,
+            undo_ms: if keeps_deleted {
+                self.broker.config().bucket.delete_delay_ms
+            } else {
+                0
+            },
             ..DescribeBucketResponse::default()
         };
-        if self.has_points() {
+        if self.is_temporary {
+            described.has_points = true;
+        } else if self.has_points() {
             let age = self.age(&led, described.age_ms);
             (described.age_ms, described.complete_ms) = (age.ms, age.complete_ms);
             (described.point_ms, described.obstacle) = (age.point_ms, age.obstacle);
@@ -182,6 +200,7 @@ fn merge(
     if !all.is_owner && (part.is_owner || all.owners.is_empty()) {
         (all.is_owner, all.owners) = (part.is_owner, part.owners);
     }
+    all.newer_ms = all.newer_ms.max(part.newer_ms);
     all.age_ms = all.age_ms.max(part.age_ms);
     all.complete_ms = all.complete_ms.min(part.complete_ms);
     all.point_ms = all.point_ms.max(part.point_ms);

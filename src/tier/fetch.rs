@@ -6,13 +6,14 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::format::FormatError;
+use crate::format::ending::Ending;
 use crate::format::index::{Index, count_intact};
 use crate::format::manifest::{Entry, Manifest};
-use crate::format::names::{Folder, Kind, Object, SnapshotName};
+use crate::format::names::{Folder, Kind, Object, SnapshotName, endings_folder, parse_ending};
 use crate::format::point::TailPart;
 use crate::format::snapshot::Snapshot;
 use crate::store::{Objects, StoreError};
-use klamm_base::ids::Offset;
+use klamm_base::ids::{Offset, TimestampMs, TopicId};
 use klamm_base::metadata::uploads::UploadName;
 use klamm_base::tasks::blocking;
 
@@ -175,6 +176,28 @@ impl Objects {
             is_intact.then_some(bytes).ok_or(FetchError::Damaged)
         };
         blocking(verifying).await
+    }
+
+    /// What all nodes have written about the deletion at this time. A damaged ending counts as missing.
+    pub(crate) async fn ending(
+        &self,
+        id: TopicId,
+        deleted_ms: TimestampMs,
+    ) -> Result<Option<Ending>, StoreError> {
+        let (folder, mut all) = (endings_folder(id), None::<Ending>);
+        for listed in self.list(folder.clone()).await? {
+            if parse_ending(&listed.name) != Some(deleted_ms) {
+                continue;
+            }
+            let bytes = self.get(format!("{folder}/{}", listed.name), None).await;
+            let decoded = bytes
+                .map_err(FetchError::from)
+                .and_then(|bytes| Ok(Ending::decode(&bytes)?));
+            if let Some(ending) = if_intact(decoded)? {
+                all.get_or_insert_default().merge(ending);
+            }
+        }
+        Ok(all)
     }
 
     pub(crate) async fn snapshot(&self, name: SnapshotName) -> Result<Snapshot, FetchError> {

@@ -3,12 +3,14 @@
 //! Leaders [upload] their records to a bucket, and [read] those that have left the disks. The
 //! controller's node adds [restore points](point) and [snapshots of the metadata](cluster), so that the cluster
 //! can be [restored](restore). The bucket has the objects, and the metadata says which of them count.
+//! `docs/bucket.md` explains the words and the main path.
 //!
 //! Invariant: no write, replication, election or start waits for the bucket.
 
 mod attachment;
 mod catalog;
 mod changes;
+mod closing;
 mod cluster;
 mod concerns;
 mod deleted_topics;
@@ -20,6 +22,7 @@ mod locks;
 mod owner;
 mod pace;
 mod point;
+mod purge;
 mod read;
 mod refill;
 pub mod restore;
@@ -32,13 +35,14 @@ mod yielding;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::cluster::Snapshots;
 use self::locks::Ranked;
-use self::owner::Ownership;
+use self::owner::{Ownership, Standing};
 use self::point::Points;
 use self::read::Reads;
 use self::store::{Objects, Store, StoreError};
@@ -60,10 +64,14 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Tier {
     broker: Arc<Broker>,
     url: Option<String>,
+    /// A temporary copy only reads the bucket, and only what its clients ask for.
+    is_temporary: bool,
     /// An error if this node has no URL, or cannot use its keys.
     objects: Result<Objects, StoreError>,
     metrics: Arc<StoreMetrics>,
     ownership: Ranked<Ownership>,
+    /// Asks for a check of the owner now.
+    doubts_bucket: Notify,
     troubles: Ranked<Troubles>,
     uploader: Uploader,
     reads: Reads,
@@ -71,7 +79,9 @@ pub struct Tier {
     points: Points,
     started: Instant,
     topic_restores: topic_restore::TopicRestores,
+    closings: closing::Closings,
     runtime: tokio::runtime::Handle,
+    tasks: TaskTracker,
     stop: CancellationToken,
 }
 
@@ -80,6 +90,7 @@ impl Tier {
     pub fn start(
         broker: &Arc<Broker>,
         store: Option<Arc<dyn Store>>,
+        is_temporary: bool,
         tasks: &TaskTracker,
         stop: &CancellationToken,
     ) -> Arc<Self> {
@@ -100,9 +111,11 @@ impl Tier {
         let tier = Arc::new(Self {
             broker: broker.clone(),
             url: url.map(|url| url.to_string()),
+            is_temporary,
             objects: objects.map_err(StoreError::Failed),
             metrics,
             ownership: Ranked::default(),
+            doubts_bucket: Notify::new(),
             troubles: Ranked::default(),
             uploader: Uploader::default(),
             reads: Reads::default(),
@@ -110,7 +123,9 @@ impl Tier {
             points: Points::default(),
             started: Instant::now(),
             topic_restores: Default::default(),
+            closings: Default::default(),
             runtime: tokio::runtime::Handle::current(),
+            tasks: tasks.clone(),
             stop: stop.clone(),
         });
         tier.attach();
@@ -127,6 +142,14 @@ impl Tier {
         self.broker.metadata.wait_until(is_due).await;
         // Each restarts by itself, so that the one that reports a late backup outlives the others.
         let task = |name: &str| self.broker.restarter().task(name);
+        if self.is_temporary {
+            self.ownership.lock().standing = Standing::Temporary;
+            tokio::join!(
+                task("bucket-watch").keep_running(|| self.clone().raise_concerns()),
+                task("topic-restores").keep_running(|| self.clone().restore_topics()),
+            );
+            return;
+        }
         tokio::join!(
             task("bucket-owner").keep_running(|| self.clone().watch_owner()),
             task("uploads").keep_running(|| self.clone().upload()),

@@ -12,14 +12,17 @@ use tracing::{error, info};
 use uuid::Uuid;
 
 use crate::Tier;
-use crate::format::names::{OWNERS, owner_path, parse_owner};
+use crate::catalog::Catalog;
+use crate::format::names::{OWNERS, SNAPSHOTS, owner_path, parse_owner};
 use crate::store::{Objects, StoreError};
 use klamm_base::concerns::Concern;
 use klamm_base::config::def::bucket::{ENABLE_BY_DEFAULT, URL};
+use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::uploads::Claim;
 use klamm_base::metadata::{MetadataImage, uuid64};
 use klamm_base::time::Mono;
 use klamm_base::{ApiError, ErrorCode};
+use klamm_client::times::shown;
 use klamm_controller::ControllerHandle;
 use klamm_protocol::bucket::ChangeBucketRequest;
 
@@ -44,6 +47,10 @@ pub enum Standing {
     Foreign,
     /// This cluster was restored from the bucket, whose owner is still the original.
     Original,
+    /// The bucket names this cluster, but lacks what the controller's node has written to the one at this URL.
+    Different(String),
+    /// The node is a temporary copy of the owner.
+    Temporary,
     /// The node has no URL.
     Unset,
     Failed(String),
@@ -53,6 +60,8 @@ pub enum Standing {
 pub struct Ownership {
     pub standing: Standing,
     pub owners: Vec<Claim>,
+    /// See [`Catalog::newer_than_known`].
+    pub newer_ms: Option<TimestampMs>,
     /// The metadata has a claim, so the cluster may have records that are only in a bucket.
     has_claimed: bool,
     /// When the last check that found this cluster began.
@@ -64,7 +73,7 @@ pub struct Ownership {
 impl Ownership {
     /// Why the node uploads nothing. The problem is part of a sentence.
     pub fn obstacle(&self) -> Option<Concern> {
-        const TAKE_OVER: &str = "`klamm cluster bucket --take-over`";
+        const TAKE_OVER: &str = "`klamm backup take-over`";
         let (problem, advice) = match &self.standing {
             Standing::Waiting | Standing::Owner => return None,
             Standing::Unset => (
@@ -86,7 +95,7 @@ impl Ownership {
                     if self.has_claimed {
                         format!("If that cluster is stopped for good, take the bucket back with {TAKE_OVER}. To keep both, stop this one, copy all objects to another prefix, start it with that URL, and take the copy over.")
                     } else {
-                        format!("If that cluster is lost, stop this one, and restore it with `klamm cluster recover --from-bucket`. If it runs, give each cluster a prefix of its own in {URL}. To begin a new backup here instead, run {TAKE_OVER}.")
+                        format!("If that cluster is lost, stop this one, and restore it with `klamm backup restore`. If it runs, give each cluster a prefix of its own in {URL}. To begin a new backup here instead, run {TAKE_OVER}.")
                     },
                 )
             }
@@ -94,13 +103,36 @@ impl Ownership {
                 "this cluster was restored from the bucket, which still belongs to the original".into(),
                 format!("If the original is stopped for good, run {TAKE_OVER}. To keep both, stop this one, copy all objects to another prefix, start it with that URL, and take the copy over. An empty prefix does not work, because this cluster reads its restored records from the bucket."),
             ),
+            Standing::Different(url) => (
+                format!("its bucket is not the one of the controller's node, which uses {url}"),
+                format!("Give all nodes the same bucket in {URL}. Copy the objects that only the wrong bucket has to the right one first, except those below cluster/."),
+            ),
+            Standing::Temporary => (
+                "it is a temporary copy, which only reads the bucket".into(),
+                "For a cluster that stays, use `klamm backup restore`.".into(),
+            ),
             Standing::Failed(why) => (
                 why.clone(),
                 "The node keeps trying, and reads its keys only when it starts. Meanwhile, new records have no backup, and tiered topics fill the disks.".into(),
             ),
         };
-        Some(Concern { problem, advice })
+        Some(match self.newer_ms {
+            Some(time) => Concern {
+                problem: format!("{problem}. {}", newer_backup(time)),
+                advice: format!("{RESTORE_AGAIN} {advice}"),
+            },
+            None => Concern { problem, advice },
+        })
     }
+}
+
+const RESTORE_AGAIN: &str = "To keep the newer records, stop that cluster, and restore again with `klamm backup restore`. To give them up, add --accept-loss to the take-over.";
+
+fn newer_backup(time: TimestampMs) -> String {
+    format!(
+        "The bucket has a newer backup of its owner, from {}, which this cluster lacks",
+        shown(time)
+    )
 }
 
 fn judge(image: &MetadataImage, owners: &[Claim]) -> Standing {
@@ -113,9 +145,9 @@ fn judge(image: &MetadataImage, owners: &[Claim]) -> Standing {
         (None, []) => Standing::Waiting,
         (None, [only]) if is_own(only) => Standing::Waiting,
         (Some(_), []) => Standing::Unmarked,
-        (Some(claim), [only]) if **claim == *only && is_own(only) => Standing::Owner,
+        (Some(claim), [only]) if claim.is_same(only) && is_own(only) => Standing::Owner,
         (Some(_), [only]) if is_own(only) => Standing::Former,
-        (Some(claim), [only]) if **claim == *only => Standing::Original,
+        (Some(claim), [only]) if claim.is_same(only) => Standing::Original,
         _ => Standing::Foreign,
     }
 }
@@ -132,6 +164,19 @@ impl Tier {
     pub(crate) fn is_owner(&self) -> bool {
         let confirmed = self.ownership.lock().confirmed;
         confirmed.is_some_and(|at| self.broker.clock.mono().since(at) < VALID_FOR)
+    }
+
+    /// Like [`Ownership::obstacle`]. A restored cluster knows before its first check that it is not the owner.
+    pub(crate) fn obstacle(&self) -> Option<Concern> {
+        let mut ownership = self.ownership.lock().clone();
+        let image = self.broker.metadata.image();
+        if ownership.standing == Standing::Waiting
+            && image.bucket().claim().is_some()
+            && image.own_claim().is_none()
+        {
+            ownership.standing = Standing::Original;
+        }
+        ownership.obstacle()
     }
 
     fn objects_of_owner(&self) -> Result<&Objects, StoreError> {
@@ -171,7 +216,10 @@ impl Tier {
                 .broker
                 .metadata
                 .wait_until(|image| image.bucket().claim() != claim.as_ref());
-            let _ = timeout(longest.min(self.interval()), changed).await;
+            tokio::select! {
+                _ = timeout(longest.min(self.interval()), changed) => {}
+                () = self.doubts_bucket.notified() => {}
+            }
         }
     }
 
@@ -199,15 +247,25 @@ impl Tier {
                     .await;
                 owners = owners_of(objects).await?;
             }
-            Ok::<_, StoreError>(owners)
+            let mut standing = judge(&self.broker.metadata.image(), &owners);
+            if standing == Standing::Owner
+                && let Some(url) = self.other_bucket(objects).await?
+            {
+                standing = Standing::Different(url);
+            }
+            let newer_ms = self.newer_backup(objects, &standing).await?;
+            Ok::<_, StoreError>((owners, standing, newer_ms))
         };
         let checked = checked.await;
         let mut ownership = self.ownership.lock();
         let standing = match checked {
-            Ok(owners) => {
-                let standing = judge(&self.broker.metadata.image(), &owners);
+            Ok((owners, standing, newer_ms)) => {
+                ownership.newer_ms = newer_ms;
                 ownership.confirmed = (standing == Standing::Owner).then_some(began);
-                ownership.generation += u64::from(ownership.owners != owners);
+                let was_different = matches!(ownership.standing, Standing::Different(_));
+                ownership.generation += u64::from(
+                    ownership.owners != owners || (was_different && standing == Standing::Owner),
+                );
                 ownership.owners = owners;
                 ownership.has_claimed = self.broker.metadata.image().bucket().claim().is_some();
                 standing
@@ -234,8 +292,49 @@ impl Tier {
         }
     }
 
+    /// The URL of the controller's node, if this node's bucket lacks its newest snapshot. URLs prove nothing: a copy of
+    /// a bucket has the same owner, and one directory can have different paths.
+    async fn other_bucket(&self, objects: &Objects) -> Result<Option<String>, StoreError> {
+        let Some((name, url)) = self.announced_snapshot().filter(|_| !self.is_controller()) else {
+            return Ok(None);
+        };
+        match objects.get(name.path(), Some(0..1)).await {
+            Err(StoreError::Missing) => {}
+            found => return found.map(|_| None),
+        }
+        // It may have expired.
+        let catalog = Catalog::of(&objects.list(SNAPSHOTS.into()).await?);
+        let has_later = catalog
+            .names()
+            .iter()
+            .any(|it| it.number >= name.number && it.time >= name.time);
+        Ok((!has_later).then_some(url))
+    }
+
+    async fn newer_backup(
+        &self,
+        objects: &Objects,
+        standing: &Standing,
+    ) -> Result<Option<TimestampMs>, StoreError> {
+        if !matches!(standing, Standing::Original | Standing::Foreign) {
+            return Ok(None);
+        }
+        let catalog = Catalog::of(&objects.list(SNAPSHOTS.into()).await?);
+        Ok(catalog
+            .newer_than_known(&self.broker.metadata.image())
+            .map(|name| name.time))
+    }
+
     /// Makes this cluster the only owner. While there are two, neither cluster changes anything.
-    pub(crate) async fn take_over(&self, controller: &ControllerHandle) -> Result<(), ApiError> {
+    pub(crate) async fn take_over(
+        &self,
+        controller: &ControllerHandle,
+        accepts_loss: bool,
+    ) -> Result<(), ApiError> {
+        let refused = |message: String| ApiError::new(ErrorCode::PolicyViolation, message);
+        if self.is_temporary {
+            return Err(refused("a temporary copy only reads the bucket; use `klamm backup restore` for a cluster that stays".into()));
+        }
         let failed =
             |error: StoreError| ApiError::new(ErrorCode::KafkaStorageError, error.to_string());
         if self.broker.metadata.image().klamm_version() < 2 {
@@ -246,8 +345,17 @@ impl Tier {
         }
         let objects = self.objects().map_err(failed)?;
         let owners = owners_of(objects).await.map_err(failed)?;
-        if judge(&self.broker.metadata.image(), &owners) == Standing::Owner {
+        let standing = judge(&self.broker.metadata.image(), &owners);
+        if standing == Standing::Owner {
             return Ok(());
+        }
+        if !accepts_loss
+            && let Some(time) = self
+                .newer_backup(objects, &standing)
+                .await
+                .map_err(failed)?
+        {
+            return Err(refused(format!("{}. {RESTORE_AGAIN}", newer_backup(time))));
         }
         // An earlier attempt may have failed after it had added this cluster.
         let claimed = self
@@ -277,8 +385,7 @@ impl Tier {
     }
 
     fn claim_with(&self, token: Uuid) -> Claim {
-        let cluster_id = self.broker.replicas.logs.cluster_id().into();
-        Claim { cluster_id, token }
+        Claim::new(self.broker.replicas.logs.cluster_id().into(), token)
     }
 
     async fn record_claim(

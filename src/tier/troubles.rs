@@ -12,7 +12,7 @@ use klamm_base::time::Mono;
 /// The most bad objects that are remembered, in all and of one partition.
 const MAX_BAD: usize = 10_000;
 const MAX_BAD_OF_PARTITION: usize = 100;
-const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
+pub const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 const LASTING: Duration = Duration::from_secs(2);
 
@@ -45,6 +45,8 @@ pub struct Troubles {
     /// Of snapshots.
     pub cluster: Option<Failing>,
     pub deleted_topics: Option<Failing>,
+    /// Of the last uploads of deleted topics.
+    pub endings: Option<Failing>,
 }
 
 impl Failing {

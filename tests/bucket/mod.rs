@@ -2,11 +2,14 @@
 //!
 //! Numbers in comments are those of reported failures, in Kafka's issues or Redpanda's (RP).
 
+mod copies;
+mod deletion;
 mod explanations;
 mod jobs;
 mod mock;
 mod objects;
 mod points;
+mod purge;
 mod reads;
 mod real_server;
 mod refill;

@@ -6,7 +6,9 @@ use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::json;
 
-use super::restore::{DEFAULT_INTERVAL, await_snapshot, has_topic, offsets_of, restored};
+use super::restore::{
+    DEFAULT_INTERVAL, await_snapshot, await_uploads, has_topic, offsets_of, restored,
+};
 use super::*;
 use crate::support::cluster::Cluster;
 use crate::transactions::by_hand::{Speaks, Txn, patiently};
@@ -42,7 +44,7 @@ fn transfer(txn: &mut Txn, client: &mut Client, number: i64) {
 }
 
 #[test]
-fn transactions_and_groups_are_whole_and_all_other_uploads_count() {
+fn a_restore_is_one_restore_point_or_all_uploads_and_never_a_mixture() {
     let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL, LONG_RETENTION]);
     site.at.ok("topic create orders debits credits");
     write(&mut site.client, "orders", 0..5);
@@ -50,12 +52,19 @@ fn transactions_and_groups_are_whole_and_all_other_uploads_count() {
     (0..5).for_each(|number| transfer(&mut txn, &mut site.client, number));
     let point = backup_now(&site.at);
     site.client.produce("debits", &[b"plain"]);
+    site.at.ok("topic create later");
     write(&mut site.client, "orders", 5..45);
     (5..40).for_each(|number| transfer(&mut txn, &mut site.client, number));
-    await_snapshot(&site.at, &directory, |it| {
+    await_uploads(&site.at, &directory, |it| {
         ["debits", "orders"]
             .iter()
             .all(|topic| offsets_of(it, topic).is_some_and(|it| it.end > 30))
+            && has_topic(it, "later")
+    });
+    let before_the_mistake = Clock::system().wall_ms();
+    assert_eq!(site.client.delete_records("orders", 45), Ok(45));
+    await_uploads(&site.at, &directory, |it| {
+        offsets_of(it, "orders").is_some_and(|it| it.start == 45)
     });
     site.node.kill();
 
@@ -65,18 +74,18 @@ fn transactions_and_groups_are_whole_and_all_other_uploads_count() {
         [&json!(point); 2]
     );
     assert_eq!(committed(&new.at, "credits"), numbers(0..5));
-    assert_eq!(
-        committed(&new.at, "debits"),
-        [numbers(0..5), vec!["plain".into()]].concat()
-    );
+    assert_eq!(committed(&new.at, "debits"), numbers(0..5));
+    assert_eq!(report["later_topics"], json!(["later"]));
+    assert!(report["later_offsets"].as_i64() > Some(50), "{report}");
     assert_eq!(patiently(|| new.client.committed("bank", "orders")), Ok(5));
-    assert_reads(&mut new.client, "orders", 0..31);
+    assert_eq!(new.offset("orders", LATEST), 5);
     assert!(!new.node.said().contains("unclean"), "{}", new.node.said());
 
     let (torn, report) = restored(&new.at, &directory, "--latest");
     assert!(report["may_be_torn"] == true && committed(&torn.at, "debits").len() > 15);
-    let (mut exact, _) = restored(&torn.at, &directory, &format!("--at {point}"));
-    assert_eq!(exact.offset("orders", LATEST), 5);
+    let options = format!("--latest --at {before_the_mistake}");
+    let (mut earlier, _) = restored(&torn.at, &directory, &options);
+    assert_reads(&mut earlier.client, "orders", 0..31);
 }
 
 #[test]
@@ -167,7 +176,9 @@ fn an_offline_partition_holds_back_only_its_own_transactions() {
         ran.stderr.contains("would be torn").then_some(())
     });
     let (newer, _) = restored(&new.at, &directory, "");
-    assert_eq!(committed(&newer.at, "t"), numbers(0..3));
+    assert_eq!(committed(&newer.at, "t"), numbers(0..2));
+    let (latest, _) = restored(&newer.at, &directory, "--latest");
+    assert_eq!(committed(&latest.at, "t"), numbers(0..3));
 }
 
 #[test]
@@ -281,7 +292,7 @@ fn input_that_an_application_has_deleted_after_the_restore_point_comes_back() {
     assert_eq!(site.client.commit("app", "repartition", 10), None);
     assert_eq!(site.client.delete_records("repartition", 10), Ok(10));
     write(&mut site.client, "repartition", 10..50);
-    await_snapshot(&site.at, &directory, |it| {
+    await_uploads(&site.at, &directory, |it| {
         offsets_of(it, "repartition").is_some_and(|it| it.end > 30)
     });
     let (mut new, _) = restored(&site.at, &directory, "");
@@ -289,7 +300,7 @@ fn input_that_an_application_has_deleted_after_the_restore_point_comes_back() {
         patiently(|| new.client.committed("app", "repartition")),
         Ok(4)
     );
-    assert_reads(&mut new.client, "repartition", 4..31);
+    assert_reads(&mut new.client, "repartition", 4..10);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `klamm cluster recover --from-bucket`.
+//! `klamm backup restore`, mostly by its earlier name.
 
 use serde_json::json;
 
@@ -13,9 +13,27 @@ pub(super) fn await_snapshot(
     directory: &Directory,
     is_there: impl Fn(&Value) -> bool,
 ) -> Value {
+    await_dry_run(at, directory, "", is_there)
+}
+
+/// The same for all uploads.
+pub(super) fn await_uploads(
+    at: &Terminal,
+    directory: &Directory,
+    is_there: impl Fn(&Value) -> bool,
+) -> Value {
+    await_dry_run(at, directory, "--latest", is_there)
+}
+
+fn await_dry_run(
+    at: &Terminal,
+    directory: &Directory,
+    options: &str,
+    is_there: impl Fn(&Value) -> bool,
+) -> Value {
     eventually("the snapshot", || {
         let ran = at.run(&format!(
-            "cluster recover --from-bucket {} --dry-run --output json",
+            "cluster recover --from-bucket {} --dry-run --output json {options}",
             directory.url()
         ));
         serde_json::from_str(&ran.stdout).ok().filter(&is_there)
@@ -32,7 +50,7 @@ pub(super) fn has_topic(report: &Value, name: &str) -> bool {
 
 pub(super) fn restored(at: &Terminal, directory: &Directory, options: &str) -> (Site, Value) {
     let report = at.json(&format!(
-        "cluster recover --from-bucket {} --data restored {options}",
+        "backup restore --from-bucket {} --data restored {options}",
         directory.url()
     ));
     let launch = Site::launch(&[directory.setting()], &[]).data(at.dir().join("restored"));
@@ -151,12 +169,87 @@ fn missing_objects_stop_the_restore_until_they_are_accepted() {
     );
     site.at
         .fails(1, &format!("{recover}/other --data restored"), &["owner"]);
-    let (mut new, _) = restored(&site.at, &directory, "--accept-missing");
-    assert_eq!(
-        fetch(&mut new.client, "t", 0),
-        Err(ErrorCode::KafkaStorageError)
+    let (new, _) = restored(&site.at, &directory, "--accept-missing");
+    assert_eq!(offsets(&new.at, "t"), [1]);
+    new.at.ok("backup take-over --yes");
+    eventually("an intact backup", || {
+        new.at.run("backup now");
+        (new.at.run("backup verify").code == Some(0)).then_some(())
+    });
+}
+
+/// Those of the records that a consumer gets.
+pub(super) fn offsets(at: &Terminal, topic: &str) -> Vec<i64> {
+    let read = at.ok(&format!("consume {topic} --from-beginning -e -f %o,"));
+    read.split(',')
+        .filter_map(|it| it.trim().parse().ok())
+        .collect()
+}
+
+/// Each of three records has an upload of its own. Removes the objects with this ending of the given uploads.
+fn assert_consumers_pass_the_loss(ending: &str, upload: usize, kept: &[i64]) {
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok("topic create t");
+    for offset in 0..3 {
+        write(&mut site.client, "t", offset..offset + 1);
+        site.at.ok("backup now");
+    }
+    site.node.kill();
+    fs::remove_file(&directory.objects(ending)[upload]).unwrap();
+    let (mut new, report) = restored(&site.at, &directory, "--accept-missing");
+    assert_eq!(report["skipped_objects"].as_array().unwrap().len(), 1);
+    write(&mut new.client, "t", 3..4);
+    assert_eq!(offsets(&new.at, "t"), [kept, &[3]].concat());
+    new.at
+        .fails(1, "topic restore t --as u", &["--accept-missing"]);
+    new.at.ok("topic restore t --as u --accept-missing");
+    new.restart();
+    new.await_offset("u", LATEST, 3);
+    assert_eq!(offsets(&new.at, "u"), kept);
+    assert!(!new.at.run("cluster status").stdout.contains("may be lost"));
+}
+
+#[test]
+fn an_accepted_loss_is_a_gap_wherever_it_is() {
+    assert_consumers_pass_the_loss(".log", 2, &[0, 1]);
+    assert_consumers_pass_the_loss(".index", 1, &[0, 2]);
+    assert_consumers_pass_the_loss(".manifest", 2, &[0, 1]);
+}
+
+#[test]
+fn a_restore_names_the_access_that_returns_and_gives_no_schema_id_again() {
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok("user create former");
+    site.at.ok("user create stays");
+    site.at.ok("topic create gone");
+    let time = site.at.json("backup now")["restore_point"].clone();
+    let register = |site: &Site, schema: &str| {
+        let answer =
+            Http::to(site.node.address()).post("/subjects/s/versions", &json!({"schema": schema}));
+        answer.ok()["id"].as_i64().unwrap()
+    };
+    let given = register(&site, "\"int\"");
+    site.at.ok("user delete former");
+    site.at.ok("topic create short-lived");
+    site.client.delete_topic("short-lived");
+    site.at.ok("backup now");
+    site.node.kill();
+    let dry_run = format!("backup restore --from-bucket {} --dry-run", directory.url());
+    let said = site.at.ok(&format!("{dry_run} --at {time}"));
+    assert!(
+        said.contains("can log in again:\n  former\n")
+            && said.contains("deleted topics: short-lived"),
+        "{said}"
     );
-    assert_reads(&mut new.client, "t", 1..2);
+    site.at.fails(
+        1,
+        &format!("{dry_run} --at 2099-01-01T00:00:00Z"),
+        &["in the future"],
+    );
+    let (new, report) = restored(&site.at, &directory, &format!("--at {time}"));
+    assert_eq!(report["deleted_users"], json!(["former"]));
+    assert!(register(&new, "\"long\"") > given);
+    new.at.ok("topic restore short-lived");
 }
 
 #[test]
@@ -334,7 +427,7 @@ fn a_topic_whose_uploads_were_off_is_not_called_complete() {
 }
 
 /// Records are then uploaded when their segment is closed.
-pub(super) const DEFAULT_INTERVAL: &str = "remote.copy.interval.ms=3600000";
+pub(super) const DEFAULT_INTERVAL: &str = "remote.copy.interval.ms=900000";
 
 pub(super) fn offsets_of(report: &Value, name: &str) -> Option<Range<i64>> {
     let mut topics = report["topics"].as_array()?.iter();
@@ -345,18 +438,18 @@ pub(super) fn offsets_of(report: &Value, name: &str) -> Option<Range<i64>> {
 #[test]
 fn changes_do_not_wait_for_the_interval() {
     let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
-    await_snapshot(&site.at, &directory, |_| true);
+    await_uploads(&site.at, &directory, |_| true);
     site.at.ok("topic create t");
     write(&mut site.client, "t", 0..40);
-    await_snapshot(&site.at, &directory, |it| {
+    await_uploads(&site.at, &directory, |it| {
         offsets_of(it, "t").is_some_and(|it| it.end > 30)
     });
     assert_eq!(site.client.delete_records("t", 30), Ok(30));
-    await_snapshot(&site.at, &directory, |it| {
+    await_uploads(&site.at, &directory, |it| {
         offsets_of(it, "t").is_some_and(|it| it.start == 30)
     });
     site.at.ok("topic alter t --config remote.storage.enable=false --config remote.log.delete.on.disable=true");
-    await_snapshot(&site.at, &directory, |it| {
+    await_uploads(&site.at, &directory, |it| {
         it["topics"][0]["has_backup"] == false && it["missing_objects"] == json!([])
     });
 }
@@ -367,9 +460,9 @@ fn the_event_about_a_lost_compacted_log_says_how_to_restore_it() {
     site.at.ok(
         "topic create t --config cleanup.policy=compact --config min.compaction.lag.ms=3600000",
     );
-    await_snapshot(&site.at, &directory, |it| has_topic(it, "t"));
+    await_uploads(&site.at, &directory, |it| has_topic(it, "t"));
     write(&mut site.client, "t", 0..40);
-    await_snapshot(&site.at, &directory, |it| {
+    await_uploads(&site.at, &directory, |it| {
         offsets_of(it, "t").is_some_and(|it| it.end > 30)
     });
     site.node.stop();
@@ -380,7 +473,7 @@ fn the_event_about_a_lost_compacted_log_says_how_to_restore_it() {
         let events = site.at.run("cluster events").stdout;
         Some(events.split_once("`--at ")?.1.split_once('`')?.0.to_owned())
     });
-    await_snapshot(&site.at, &directory, |it| {
+    await_uploads(&site.at, &directory, |it| {
         offsets_of(it, "t").is_some_and(|it| it.is_empty())
     });
     for time in [told, lost_at.to_string()] {
@@ -411,7 +504,7 @@ fn a_copy_names_the_records_that_the_original_has_deleted_and_continues_after_a_
     );
     new.await_status("has probably deleted these records");
 
-    new.at.ok("cluster bucket --take-over --yes");
+    new.at.ok("backup take-over --yes --accept-loss");
     write(&mut new.client, "t", 2..4);
     new.await_offset("t", EARLIEST_LOCAL, 4);
     assert_eq!(new.offset("t", EARLIEST), 2);

@@ -1,6 +1,6 @@
 //! `klamm topic restore`.
 
-use super::restore::{DEFAULT_INTERVAL, await_snapshot, has_topic, restored};
+use super::restore::{DEFAULT_INTERVAL, await_snapshot, await_uploads, has_topic, restored};
 use super::*;
 use crate::cli::served::Served;
 use crate::support::cluster::Cluster;
@@ -329,7 +329,7 @@ fn assert_restored_topic_outlives_its_cluster(stopped: Option<&str>) {
         });
     }
     site.at.ok("topic create later");
-    await_snapshot(&site.at, &directory, |it| has_topic(it, "later"));
+    await_uploads(&site.at, &directory, |it| has_topic(it, "later"));
     site.node.kill();
     for path in files(&directory.root()).difference(&before) {
         if path.extension().is_some_and(|it| it == "point") {
@@ -337,7 +337,7 @@ fn assert_restored_topic_outlives_its_cluster(stopped: Option<&str>) {
         }
     }
 
-    let (mut new, _) = restored(&site.at, &directory, "");
+    let (mut new, _) = restored(&site.at, &directory, "--latest");
     set_default(&new.at, &format!("{RATE}=1GiB"));
     new.await_offset("copy", LATEST, 7);
     assert_eq!(new.offset("copy", EARLIEST), 1);

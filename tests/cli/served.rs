@@ -6,12 +6,15 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use tempfile::NamedTempFile;
+
 use crate::cli::terminal::{Terminal, words};
 
 /// A running node. The home of its user is the directory of the terminal.
 pub struct Served {
     process: Child,
     pub greeting: String,
+    log: NamedTempFile,
 }
 
 impl Served {
@@ -34,7 +37,26 @@ impl Served {
 
     /// The error has the standard error of a node that has refused to start.
     pub fn try_start(at: &Terminal, arguments: &str) -> Result<Self, String> {
-        let log = tempfile::NamedTempFile::new().expect("a temporary file");
+        Self::spawn(at, arguments, |lines| {
+            let greeting = lines.take_while(|line| !line.starts_with("Ctrl-C"));
+            greeting.map(|line| line + "\n").collect()
+        })
+    }
+
+    /// With `--temporary`, the greeting is only the address.
+    pub fn start_temporary(at: &Terminal, arguments: &str) -> Self {
+        let started = Self::spawn(at, &format!("--temporary {arguments}"), |lines| {
+            lines.next().unwrap_or_default()
+        });
+        started.unwrap_or_else(|why| panic!("serve {arguments}: {why}"))
+    }
+
+    fn spawn(
+        at: &Terminal,
+        arguments: &str,
+        read_greeting: impl FnOnce(&mut dyn Iterator<Item = String>) -> String,
+    ) -> Result<Self, String> {
+        let log = NamedTempFile::new().expect("a temporary file");
         // The most common umask.
         let mut command = Command::new("sh");
         command.args([
@@ -56,11 +78,13 @@ impl Served {
             .spawn()
             .expect("the binary starts");
         let lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
-        let lines = lines.map(|line| line.expect("klamm prints UTF-8"));
-        let greeting = lines.take_while(|line| !line.starts_with("Ctrl-C"));
-        let greeting: String = greeting.map(|line| line + "\n").collect();
+        let greeting = read_greeting(&mut lines.map(|line| line.expect("klamm prints UTF-8")));
         if !greeting.is_empty() {
-            return Ok(Self { process, greeting });
+            return Ok(Self {
+                process,
+                greeting,
+                log,
+            });
         }
         let status = process.wait().expect("it can be waited for");
         let said = fs::read_to_string(&log).expect("klamm prints UTF-8");
@@ -74,9 +98,14 @@ impl Served {
         assert!(self.process.wait().expect("it can be waited for").success());
     }
 
+    /// Its standard error so far.
+    pub fn said(&self) -> String {
+        fs::read_to_string(&self.log).expect("klamm prints UTF-8")
+    }
+
     /// The address in the greeting.
     pub fn address(&self) -> &str {
-        let rest = self.greeting.split("listens on ").nth(1);
+        let rest = self.greeting.split("listens on ").last();
         rest.and_then(|rest| rest.split(' ').next())
             .unwrap_or_else(|| panic!("it did not start: {}", self.greeting))
     }

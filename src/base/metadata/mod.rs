@@ -13,6 +13,7 @@ mod batch;
 mod broker;
 mod configs;
 mod defaults;
+pub mod deleted_topics;
 mod delta;
 pub mod features;
 mod image;

@@ -15,6 +15,7 @@ use super::balance::BalanceRecord;
 use super::broker::BrokerRegistration;
 use super::configs::ConfigResource;
 use super::defaults::NodeDefaults;
+use super::deleted_topics::DeletedTopic;
 use super::links::{Link, MirrorTopic};
 use super::partition::{PartitionChange, PartitionRegistration};
 use super::restores::TopicRestore;
@@ -109,6 +110,11 @@ pub enum MetadataRecord {
     DeletedUploads {
         topic_id: TopicId,
         deleted_ms: Option<TimestampMs>,
+    },
+    /// A deleted topic can be restored; `None` after a purge. Needs level 4 of `klamm.version`.
+    DeletedTopic {
+        topic_id: TopicId,
+        topic: Option<Arc<DeletedTopic>>,
     },
     /// The schema registry has given this id in a context. Needs level 2 of `klamm.version`.
     SchemaId {

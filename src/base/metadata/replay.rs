@@ -129,6 +129,9 @@ impl MetadataImage {
                 topic_id,
                 deleted_ms,
             } => self.bucket.set_deleted(*topic_id, *deleted_ms),
+            MetadataRecord::DeletedTopic { topic_id, topic } => {
+                self.bucket.set_restorable(*topic_id, topic.as_ref());
+            }
             MetadataRecord::FeatureLevel { name, level } => {
                 let features = Arc::make_mut(&mut self.features);
                 match level {

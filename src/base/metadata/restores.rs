@@ -7,6 +7,9 @@ use std::sync::Arc;
 use super::wire::{DecodeError, Reader, Writer};
 use crate::ids::{Offset, TimestampMs, TopicId};
 
+/// The tag of an empty field.
+const ACCEPTS_MISSING: u64 = 0;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicRestore {
     /// The name of the topic in the backup.
@@ -23,6 +26,8 @@ pub struct TopicRestore {
     pub has_offsets: bool,
     /// Members of groups may still have positions in a deleted topic with this name.
     pub has_members: bool,
+    /// Missing objects become gaps. Needs level 4 of `klamm.version`.
+    pub accepts_missing: bool,
 }
 
 impl TopicRestore {
@@ -51,10 +56,11 @@ impl TopicRestore {
         w.list(&pending, |w, partition| w.i64(i64::from(*partition)));
         w.bool(self.has_offsets);
         w.bool(self.has_members);
+        w.tagged(&[(ACCEPTS_MISSING, self.accepts_missing, &|_| {})]);
     }
 
     pub(super) fn read(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
+        let mut restore = Self {
             source: r.text()?,
             source_id: r.uuid()?,
             at_ms: r.i64()?,
@@ -63,6 +69,12 @@ impl TopicRestore {
             pending: r.list(1, Reader::i32)?,
             has_offsets: r.bool()?,
             has_members: r.bool()?,
-        })
+            accepts_missing: false,
+        };
+        r.tagged(|tag, _| {
+            restore.accepts_missing |= tag == ACCEPTS_MISSING;
+            Ok(())
+        })?;
+        Ok(restore)
     }
 }

@@ -127,6 +127,10 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
             deleted_ms,
         }
     });
+    let restorable = image.bucket.restorable_topics().map(|(topic_id, topic)| {
+        let topic = Some(topic.clone());
+        MetadataRecord::DeletedTopic { topic_id, topic }
+    });
     let schema_ids = image.schema_ids.iter().map(|(context, id)| {
         let context = context.clone();
         MetadataRecord::SchemaId { context, id }
@@ -178,6 +182,7 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         .chain(restores)
         .chain(claim)
         .chain(deleted)
+        .chain(restorable)
         .chain(schema_ids)
         .chain(acls)
         .chain(credentials)

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::access::*;
 use super::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove};
+use super::deleted_topics::{DeletedPartition, DeletedTopic};
 use super::links::{Link, Login, MirrorState, MirrorTopic, Patterns};
 use super::restores::TopicRestore;
 use super::testing::*;
@@ -322,8 +323,14 @@ pub fn any_record() -> impl Strategy<Value = MetadataRecord> {
         }),
         any::<u16>().prop_map(|count| MetadataRecord::AwaitedNodes { count }),
         (any_text(), any_uuid()).prop_map(|(cluster_id, token)| {
-            MetadataRecord::BucketClaim(Arc::new(Claim { cluster_id, token }))
+            MetadataRecord::BucketClaim(Arc::new(Claim {
+                cluster_id,
+                token,
+                known_snapshot: token.as_u64_pair().0 % 3,
+            }))
         }),
+        (any_uuid(), prop::option::of(any_deleted_topic()))
+            .prop_map(|(topic_id, topic)| MetadataRecord::DeletedTopic { topic_id, topic }),
         (any_uuid(), any::<Option<i64>>()).prop_map(|(topic_id, deleted_ms)| {
             MetadataRecord::DeletedUploads {
                 topic_id,
@@ -546,6 +553,27 @@ fn any_link() -> impl Strategy<Value = Arc<Link>> {
     )
 }
 
+fn any_deleted_topic() -> impl Strategy<Value = Arc<DeletedTopic>> {
+    let partition =
+        any::<(i32, i64, bool)>().prop_map(|(leader_epoch, bytes, is_whole)| DeletedPartition {
+            leader_epoch,
+            bytes,
+            is_whole,
+        });
+    let partitions = prop::collection::vec(partition, 0..3);
+    (any_text(), any::<(i64, i16)>(), partitions).prop_map(
+        |(name, (deleted_ms, replicas), partitions)| {
+            Arc::new(DeletedTopic {
+                configs: [(name.to_string(), "value".to_owned())].into(),
+                name,
+                deleted_ms,
+                replicas,
+                partitions,
+            })
+        },
+    )
+}
+
 fn any_restore() -> impl Strategy<Value = Arc<TopicRestore>> {
     let ends = prop::collection::vec(any::<i64>(), 0..4);
     let pending = prop::collection::btree_set(any::<i32>(), 0..4);
@@ -567,6 +595,7 @@ fn any_restore() -> impl Strategy<Value = Arc<TopicRestore>> {
                 pending,
                 has_offsets,
                 has_members: at_ms % 2 == 0,
+                accepts_missing: at_ms % 3 == 0,
             })
         })
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::deleted_topics::DeletedTopic;
 use super::sorted_map::SortedMap;
 use super::wire::{DecodeError, Reader, Writer};
 use crate::ids::{LeaderEpoch, Offset, TimestampMs, TopicId};
@@ -73,12 +74,31 @@ pub struct Claim {
     pub cluster_id: Arc<str>,
     /// Tells the buckets apart that nodes with different URLs may have claimed.
     pub token: Uuid,
+    /// In a restored cluster: the number of the newest snapshot at the time of the restore. Otherwise 0, also after
+    /// a restore by release 0.5.
+    pub known_snapshot: u64,
+}
+
+impl Claim {
+    pub fn new(cluster_id: Arc<str>, token: Uuid) -> Self {
+        Self {
+            cluster_id,
+            token,
+            known_snapshot: 0,
+        }
+    }
+
+    /// Whether both stand for the same object.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.cluster_id == other.cluster_id && self.token == other.token
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BucketImage {
     claim: Option<Arc<Claim>>,
     deleted: SortedMap<TopicId, TimestampMs>,
+    restorable: SortedMap<TopicId, Arc<DeletedTopic>>,
 }
 
 impl Uploads {
@@ -213,6 +233,31 @@ impl BucketImage {
         self.deleted.get(&topic).copied()
     }
 
+    /// The deleted topics that the metadata describes. Earlier releases have left that to the snapshots.
+    pub fn restorable_topics(&self) -> impl Iterator<Item = (TopicId, &Arc<DeletedTopic>)> {
+        self.restorable.iter().map(|(id, topic)| (*id, topic))
+    }
+
+    pub fn restorable_topic(&self, topic: TopicId) -> Option<&Arc<DeletedTopic>> {
+        self.restorable.get(&topic)
+    }
+
+    pub fn has_same_restorable_topics(&self, other: &Self) -> bool {
+        self.restorable == other.restorable
+    }
+
+    /// Whether the next deletion is noted, even if the topic has no uploads yet.
+    pub fn has_room_for_deletion(&self) -> bool {
+        self.deleted.len() < MAX_DELETED
+    }
+
+    pub(super) fn set_restorable(&mut self, id: TopicId, topic: Option<&Arc<DeletedTopic>>) {
+        match topic {
+            Some(topic) => self.restorable.insert(id, topic.clone()),
+            None => self.restorable.remove(&id),
+        };
+    }
+
     pub(super) fn set_claim(&mut self, claim: &Arc<Claim>) {
         self.claim = Some(claim.clone());
     }
@@ -220,13 +265,16 @@ impl BucketImage {
     pub(super) fn set_deleted(&mut self, topic: TopicId, time: Option<TimestampMs>) {
         match time {
             Some(time) => self.deleted.insert(topic, time),
-            None => self.deleted.remove(&topic),
+            None => {
+                self.restorable.remove(&topic);
+                self.deleted.remove(&topic)
+            }
         };
     }
 
     /// Without committed uploads, the first one may be under way.
     pub(super) fn note_deletion(&mut self, topic: TopicId, has_uploads: bool) {
-        if self.claim.is_some() && (has_uploads || self.deleted.len() < MAX_DELETED) {
+        if self.claim.is_some() && (has_uploads || self.has_room_for_deletion()) {
             self.deleted.insert(topic, 0);
         }
     }

@@ -98,8 +98,8 @@ pub fn dispatch(
     if has_joined && !is_member && session.has_outdated_tls() {
         return Err("the TLS settings have changed since the handshake".into());
     }
-    if !has_joined && api.access == Access::Clients && api.key != table::API_VERSIONS && !is_member
-    {
+    let serves = has_joined && !session.broker.membership.own_address.is_in_doubt();
+    if !serves && api.access == Access::Clients && api.key != table::API_VERSIONS && !is_member {
         return Ok(Dispatched {
             row,
             version: requested.version,
@@ -160,6 +160,12 @@ fn hold(session: Arc<Session>, frame: Bytes, memory: Option<Reserved>) -> Handle
         let joined = session.broker.membership.joined.wait();
         if timeout(JOIN_PATIENCE, joined).await.is_err() {
             return Err("this broker has not joined its cluster yet".into());
+        }
+        if timeout(JOIN_PATIENCE, session.broker.membership.own_address.wait())
+            .await
+            .is_err()
+        {
+            return Err("another cluster answers at the advertised address of this broker".into());
         }
         let mut outbox = Outbox::default();
         match dispatch(&session, frame, memory, &mut outbox)?.handled {

@@ -21,6 +21,7 @@ use uuid::Uuid;
 use super::current_config::overrides;
 use super::topics::{INTERNAL, is_internal};
 use crate::Broker;
+use crate::closing::Closing;
 use crate::transactions::markers;
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use klamm_base::ids::TopicId;
@@ -194,6 +195,7 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     let reconfigured = reconfigured_topics(broker, change, configured);
     // Deletions first: one controller round may delete a topic and create another with the same
     // name.
+    let closing = Closing::begin(broker, old, new, delta);
     let deleted = delete_topics(broker, change);
     let whole = reconfigured.into_iter().map(|id| (id, None));
     let partly = (delta.topics.iter()).map(|(id, topic)| (*id, Some(&topic.partitions)));
@@ -228,10 +230,8 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     // open transaction, carry the topic id and do not apply to a new topic of that name.
     if !deleted.is_empty() {
         let ids = deleted.iter().map(|topic| topic.id).collect();
-        broker
-            .shares
-            .coordinator
-            .notify_all(&ShareRequest::TopicsDeleted(ids));
+        let starts =
+            (broker.shares.coordinator).notify_all_and_collect(ShareRequest::TopicsDeleted(ids));
         let lost = deleted
             .iter()
             .filter(|it| !has_successor(new, &it.name, it.id));
@@ -242,7 +242,8 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
                 id: *id,
             })
         });
-        broker.groups.on_topics_deleted(lost.collect());
+        let offsets = broker.groups.on_topics_deleted(lost.collect());
+        closing.add_positions([offsets, starts]);
     }
 }
 

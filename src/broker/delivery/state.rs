@@ -44,6 +44,7 @@ impl Broker {
                 .ok_or(ErrorCode::NotCoordinator)?
                 .await
                 .map_err(client_error)?
+                .into()
         }
     }
 

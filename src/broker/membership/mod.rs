@@ -9,11 +9,13 @@ pub mod health;
 pub mod joined;
 pub mod leaving;
 pub mod lifecycle;
+mod own_address;
 
 use parking_lot::Mutex;
 
 use self::agreement::Agreement;
 use self::joined::Joined;
+use self::own_address::OwnAddress;
 use klamm_base::time::Mono;
 
 pub struct Membership {
@@ -21,6 +23,7 @@ pub struct Membership {
     /// Whether this broker has applied everything that was decided before it joined. Until then,
     /// something it does not know may exist.
     pub joined: Joined,
+    pub own_address: OwnAddress,
     /// The controller does not fence this broker for its silence before this time.
     session_until: Mutex<Mono>,
     /// Whether this broker has begun its controlled shutdown. Locked during a heartbeat, so that none
@@ -33,6 +36,7 @@ impl Membership {
         Self {
             agreement,
             joined: Joined::default(),
+            own_address: OwnAddress::default(),
             session_until: Mutex::default(),
             leaving: Default::default(),
         }

@@ -160,6 +160,7 @@ pub struct Transactions {
     overdue_markers: markers::overdue::OverdueMarkers,
     /// Raised when a mirror topic was promoted: no coordinator ends its open transactions.
     pub(crate) promoted: Notify,
+    pub(crate) awaited_outcomes: crate::closing::AwaitedOutcomes,
 }
 
 impl Transactions {
@@ -171,6 +172,7 @@ impl Transactions {
             remote_markers: markers::remote::remote_markers(),
             overdue_markers: Default::default(),
             promoted: Notify::new(),
+            awaited_outcomes: Default::default(),
         }
     }
 }

@@ -65,9 +65,13 @@ pub fn open(
         CliError::failed("the configuration is wrong")
     })?;
     let config = BrokerConfig::of(&settings);
+    Ok((objects(url, &config)?, config))
+}
+
+pub fn objects(url: &BucketUrl, config: &BrokerConfig) -> Result<Objects> {
     let store = store::open(url, &config.bucket)
         .map_err(|why| CliError::failed(format!("cannot use {url}: {why}")))?;
-    Ok((Objects::new(store, Arc::default()), config))
+    Ok(Objects::new(store, Arc::default()))
 }
 
 /// A partition takes about as long as this many bytes.

@@ -13,10 +13,13 @@ use crate::error::{CliError, Result};
 use crate::output::{Format, note};
 use crate::when;
 use klamm_base::ids::TimestampMs;
+use klamm_base::time::Clock;
 use klamm_client::Client;
 use klamm_client::times::shown;
-use klamm_client::words::{plural, size};
+use klamm_client::words::{list, plural, size, span};
 use klamm_protocol::backup::{Action, Outcome};
+use klamm_protocol::bucket::is_late;
+use klamm_tier::format::names::Check;
 use klamm_tier::restore::{self, Wish};
 
 /// The most partitions that an error lists.
@@ -33,7 +36,7 @@ pub struct Now {}
 
 #[derive(Args)]
 #[command(
-    after_help = "It downloads the whole backup once. A leader that still has the records of a bad object uploads them again. The exit code is 1 if an object is missing or damaged, or if the backup is late.
+    after_help = "It downloads the newest restore point once. A leader that still has the records of a bad object uploads them again. The exit code is 1 if an object is missing or damaged, or if the backup is late.
 
 Examples:
   klamm backup verify
@@ -49,7 +52,7 @@ pub struct Verify {
 
 #[derive(Args)]
 #[command(
-    after_help = "Use it to erase deleted records from the bucket, or to make room in a full one. It takes a new restore point, which is the only one afterwards.
+    after_help = "Use it to erase deleted records from the bucket, or to make room in a full one. It takes a new restore point, which is the only one afterwards. Then it looks at the bucket: the exit code is 1 if deleted records are left, and the command names their partitions.
 
 Examples:
   klamm backup purge"
@@ -74,6 +77,9 @@ struct Report {
     verified_bytes: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     deleted_restore_points: Option<i64>,
+    /// A purge keeps the topics that were left out of a restore, because nobody has deleted them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    kept_topics: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -100,6 +106,7 @@ impl Report {
             verified_objects: (action == Action::Verify).then_some(outcome.objects),
             verified_bytes: (action == Action::Verify).then_some(outcome.bytes),
             deleted_restore_points: (action == Action::Purge).then_some(outcome.objects),
+            kept_topics: outcome.kept_topics,
         }
     }
 
@@ -169,15 +176,10 @@ impl Now {
 impl Verify {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         const STEP: &str = "Reading the backup";
-        let (report, backup) = match self.direct.open()? {
+        let (report, state) = match self.direct.open()? {
             Some(objects) => {
-                let (bar, wish) = (
-                    progress_bar(STEP),
-                    Wish {
-                        at: self.at,
-                        ..Wish::default()
-                    },
-                );
+                let wish = Wish::at(self.at, Clock::system().wall_ms()).map_err(failed)?;
+                let bar = progress_bar(STEP);
                 let verifying = restore::verify(
                     objects.clone(),
                     wish,
@@ -187,13 +189,16 @@ impl Verify {
                 let verified = with_reports(&bar, Some(&objects), verifying)
                     .await
                     .map_err(failed)?;
-                (Report::of(Action::Verify, verified.outcome), None)
+                let report = Report::of(Action::Verify, verified.outcome);
+                let check = restore::last_check(objects).await.map_err(failed)?;
+                let state = judge_check(check, report.restore_point);
+                (report, state)
             }
             None => {
                 let backup = describe_points(client).await?;
                 (
                     run(client, Action::Verify, self.at, STEP).await?,
-                    Some(backup),
+                    judge(&backup),
                 )
             }
         };
@@ -211,7 +216,7 @@ impl Verify {
         })?;
         if self.at.is_none() {
             note(
-                "Deleted topics were not read. To verify one, use --at with a time before its deletion.",
+                "Deleted topics were not read. To check that one can return, run 'klamm topic restore TOPIC --dry-run'.",
             );
         }
         let tip = match self.at {
@@ -221,11 +226,29 @@ impl Verify {
             }
         };
         report.check("the backup is not complete", tip)?;
-        backup
-            .as_ref()
-            .filter(|_| self.at.is_none())
-            .map_or(Ok(()), judge)
+        if self.at.is_none() { state } else { Ok(()) }
     }
+}
+
+/// Like [`judge`], from the bucket alone.
+fn judge_check(check: Option<Check>, point_ms: Option<TimestampMs>) -> Result {
+    let Some(check) = check else {
+        note(
+            "It is unknown whether the backup is late, because the bucket does not say when it was last found complete.",
+        );
+        return Ok(());
+    };
+    let age_ms = Clock::system().wall_ms() - check.time.max(point_ms.unwrap_or(0));
+    if !is_late(age_ms, check.interval_ms) {
+        return Ok(());
+    }
+    Err(CliError::failed_with_tip(
+        format!(
+            "the backup is late: its cluster has last found it complete {} ago",
+            span(age_ms as f64 / 1000.0)
+        ),
+        "if the cluster runs, 'klamm backup status' says why it uploads nothing",
+    ))
 }
 
 impl Purge {
@@ -237,9 +260,22 @@ impl Purge {
         let report = run(client, Action::Purge, None, "Purging").await?;
         format.print(&report, || {
             let deleted = plural(report.deleted_restore_points.unwrap_or(0), "restore point");
-            format!("Deleted {deleted}.\n{}", report.point_text())
+            let mut text = format!("Deleted {deleted}.\n");
+            if let Some(time) = report.restore_point {
+                text += &format!("The restore point {} is in the bucket.\n", shown(time));
+            }
+            if !report.kept_topics.is_empty() {
+                text += &format!(
+                    "These topics stay, because a restore has left them out and nobody has deleted them: {}. To erase one, restore it, delete it, and purge again.\n",
+                    list(&report.kept_topics)
+                );
+            }
+            text
         })?;
-        report.check("the bucket may still have deleted records", ASK_STATUS)
+        report.check(
+            "the bucket may still have deleted records",
+            "remove these causes, and purge again; 'klamm cluster status' names others",
+        )
     }
 }
 
@@ -247,7 +283,7 @@ async fn confirm(client: &Client) -> Result {
     let listed = client.list_backups().await?;
     note(format!(
         "This deletes {} and {} from the bucket for good. Earlier mistakes can then no longer be undone.",
-        plural(listed.points.len() as i64, "restore point"),
+        plural(listed.restore_points.len() as i64, "restore point"),
         plural(listed.deleted_topics.len() as i64, "deleted topic"),
     ));
     if !io::stdin().is_terminal() {

@@ -1,9 +1,12 @@
-//! `klamm backup`: the restore points in the bucket of a cluster.
+//! `klamm backup`: the bucket of a cluster, its restore points, and the restore of a cluster.
 
 pub mod access;
 mod actions;
 mod list;
+mod report;
+pub mod restore;
 pub mod state;
+pub mod status;
 
 use clap::{Args, Subcommand};
 
@@ -14,9 +17,10 @@ use super::runtime;
 
 #[derive(Args)]
 #[command(
-    after_help = "A restore point is one moment of the whole cluster: it has every transaction whole or not at all, and no group is ahead of its records. A cluster with remote.log.storage.url takes one every remote.copy.interval.ms. 'klamm topic restore' brings a topic back, and 'klamm cluster recover --from-bucket' a cluster.
+    after_help = "A restore point is one moment of the whole cluster: it has every transaction whole or not at all, and no group is ahead of its records. A cluster with remote.log.storage.url takes one every remote.copy.interval.ms. 'klamm topic restore' brings a topic back, and 'klamm backup restore' a cluster. 'klamm serve --temporary --from-bucket URL' rehearses that.
 
 Examples:
+  klamm backup status
   klamm backup now
   klamm backup list
   klamm backup verify
@@ -33,12 +37,18 @@ pub struct BackupArgs {
 
 #[derive(Subcommand)]
 enum BackupCommand {
+    /// Show the state of the backup and of tiered topics
+    Status(status::Status),
     /// Take a restore point, and wait until it is in the bucket
     Now(actions::Now),
     /// List the restore points, and the deleted topics that can return
     List(list::List),
     /// Read and check everything that a restore needs
     Verify(actions::Verify),
+    /// Make the data directory of a new cluster from a backup
+    Restore(restore::Restore),
+    /// Make a restored cluster the owner of its bucket
+    TakeOver(status::TakeOver),
     /// Delete all earlier restore points, with the deleted records and topics in them
     Purge(actions::Purge),
 }
@@ -47,6 +57,9 @@ pub fn run(args: BackupArgs) -> Result {
     let client = args.connect.client();
     let (client, format) = (&*client, args.format);
     match args.command {
+        BackupCommand::Status(command) => runtime::run(command.run(client, format)),
+        BackupCommand::Restore(command) => runtime::run(command.run(format)),
+        BackupCommand::TakeOver(command) => runtime::run(command.run(client, format)),
         BackupCommand::Now(command) => runtime::run(command.run(client, format)),
         BackupCommand::List(command) => runtime::run(command.run(client, format)),
         BackupCommand::Verify(command) => runtime::run(command.run(client, format)),

@@ -27,6 +27,9 @@ pub async fn describe_points(client: &Client) -> Result<Backup> {
 
 /// Fails if a node uploads nothing, or if the backup is late.
 pub fn judge(backup: &Backup) -> Result {
+    if backup.is_temporary {
+        return Ok(());
+    }
     let problems = backup.nodes.iter().filter_map(|node| {
         let problem = node.problem.as_ref()?;
         Some(format!("Node {} uploads nothing: {problem}.", node.id))

@@ -2,7 +2,6 @@
 
 mod api_versions;
 mod brokers;
-mod bucket;
 mod connections;
 mod drain;
 mod elect;
@@ -59,8 +58,8 @@ enum ClusterCommand {
     Remove(remove::Remove),
     /// Elect the preferred leaders, or leaders for partitions that have none
     Elect(elect::Elect),
-    /// Show the state of the backup and of tiered topics, or take the bucket over
-    Bucket(bucket::Bucket),
+    /// The earlier name of 'klamm backup status' and 'klamm backup take-over'
+    Bucket(crate::backup::status::Bucket),
     /// Continue from stopped nodes after the majority is lost, or turn a backup into a cluster
     Recover(recover::Recover),
     /// Show a summary of the cluster

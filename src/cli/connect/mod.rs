@@ -95,7 +95,7 @@ impl Connect {
             operation_timeout: self.timeout,
             ..ClientOptions::default()
         };
-        Arc::new(Client::new(self.servers.clone(), options))
+        Arc::new(Client::of_one_cluster(self.servers.clone(), options))
     }
 
     /// Creates a client of the schema registry. It connects later.
@@ -178,7 +178,7 @@ pub fn to_own_node() -> Result<Client> {
         tls,
         ..ClientOptions::default()
     };
-    Ok(Client::new(servers, options))
+    Ok(Client::of_one_cluster(servers, options))
 }
 
 /// More than 0 seconds, up to one day.

@@ -70,7 +70,7 @@ impl Source {
             tls: login.tls,
             ..like.options().clone()
         };
-        Ok(Client::new(self.servers.clone(), options))
+        Ok(Client::of_one_cluster(self.servers.clone(), options))
     }
 }
 

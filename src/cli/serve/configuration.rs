@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::join::Join;
 use super::secure::{self, Options, Security};
-use super::{ServeArgs, temporary};
+use super::{ServeArgs, copy, temporary};
 use crate::startup::given::Given;
 use crate::startup::kafka_variables::KafkaVariables;
 use crate::{config_import, files, startup};
@@ -22,6 +22,8 @@ pub(super) struct Configuration {
     pub security: Option<Security>,
     pub variables: KafkaVariables,
     pub is_temporary: bool,
+    /// `--from-bucket`
+    pub is_copy: bool,
 }
 
 pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
@@ -47,13 +49,17 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
         set,
         ..startup::of_environment()
     };
+    if let Some(url) = &args.from_bucket {
+        copy::keep_only_store(&mut inputs, url);
+    }
     if args.temporary && !Given::of(&inputs).has_data_dirs() {
         inputs
             .set
             .push(format!("log.dirs={}", temporary::new_path()?));
     }
     // In the environment of a test, Kafka's variables are meant for another broker.
-    let applies_variables = args.kafka_variables.or(args.temporary.then_some(false));
+    let chosen = args.kafka_variables.filter(|_| args.from_bucket.is_none());
+    let applies_variables = chosen.or(args.temporary.then_some(false));
     let variables = KafkaVariables::add_to(&mut inputs, applies_variables)?;
     let given = Given::of(&inputs);
     if args.temporary {
@@ -132,6 +138,7 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
             security,
             variables,
             is_temporary: args.temporary,
+            is_copy: args.from_bucket.is_some(),
         }),
     }
 }

@@ -1,10 +1,10 @@
 //! `klamm serve`: runs a node until it is stopped.
 
 mod configuration;
+mod copy;
 mod first_users;
 mod greeting;
 mod join;
-pub(crate) mod private;
 mod secure;
 mod signals;
 mod temporary;
@@ -22,14 +22,17 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use self::configuration::Configuration;
+use self::copy::Copy;
 use self::greeting::{greet, listening, say};
 use self::join::{Join, JoinParser};
 use self::secure::{ADMINISTRATOR, Prepared, Security};
 use self::signals::Signals;
 use self::temporary::TemporaryData;
-use super::files;
-use super::output::note;
+use super::backup::restore::Choice;
+use super::error::CliError;
+use super::output::{self, note};
 use super::startup::kafka_variables::SWITCH;
+use super::{files, private};
 use klamm_base::config::listeners::Listener;
 use klamm_base::config::protection::Protection;
 use klamm_base::config::{BrokerConfig, render};
@@ -49,6 +52,7 @@ const EXAMPLES: &str = "Examples:
   klamm serve --listen 0.0.0.0:9092 --data /var/lib/klamm
   klamm serve --secure                            # with TLS, passwords and access control
   klamm serve --temporary --listen 127.0.0.1:0    # for one test; prints its address
+  klamm serve --temporary --from-bucket s3://bucket/klamm --at '2h ago'
   klamm serve --join 127.0.0.1:9092 --listen 127.0.0.1:9093 --data two
   klamm serve --config klamm.toml --set num.partitions=6
   klamm serve --config klamm.toml --check         # show all values and their sources
@@ -89,6 +93,17 @@ pub struct ServeArgs {
     /// a delay, and all data is deleted when it ends. A data directory, if you name one, must not exist
     #[arg(long)]
     temporary: bool,
+    /// With --temporary: serve a copy of the cluster whose backup is at this URL. It only reads the
+    /// bucket, and takes only `rsm.config.*` from the configuration file and the environment
+    #[arg(
+        long,
+        value_name = "URL",
+        requires = "temporary",
+        conflicts_with = "add_scram"
+    )]
+    from_bucket: Option<String>,
+    #[command(flatten)]
+    choice: Choice,
     /// User of a new cluster, in the form of `kafka-storage format`; can be repeated. Without a
     /// mechanism, the user gets SCRAM-SHA-256 and SCRAM-SHA-512
     #[arg(
@@ -133,12 +148,12 @@ fn address(text: &str) -> Result<String, String> {
     }
 }
 
-pub fn run(args: ServeArgs) -> ExitCode {
+pub fn run(mut args: ServeArgs) -> ExitCode {
     let wrong = |problem: String| {
         note(problem);
         ExitCode::from(2)
     };
-    let configuration = match configuration::read(&args) {
+    let mut configuration = match configuration::read(&args) {
         Ok(configuration) => configuration,
         Err(problem) => return wrong(problem),
     };
@@ -175,15 +190,8 @@ pub fn run(args: ServeArgs) -> ExitCode {
     for warning in warnings {
         warn!("{warning}");
     }
-    let config = BrokerConfig::of(&configuration.settings);
-    let temporary = args
-        .temporary
-        .then(|| TemporaryData::create(config.node.data_dirs()));
     // It is dropped after the runtime, when nothing writes any more.
-    let _temporary = match temporary.transpose() {
-        Ok(temporary) => temporary,
-        Err(problem) => return wrong(format!("error: {problem}")),
-    };
+    let _temporary;
     let runtime = match workers::runtime_for(workers::processors())
         .thread_name("worker")
         .build()
@@ -194,7 +202,41 @@ pub fn run(args: ServeArgs) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    let mut config = BrokerConfig::of(&configuration.settings);
+    let copy = args
+        .from_bucket
+        .as_ref()
+        .map(|url| runtime.block_on(Copy::plan(url, &args.choice, &config)));
+    let copy = match copy.transpose() {
+        Ok(copy) => copy,
+        Err(error) => return failed(&error),
+    };
+    if copy.as_ref().is_some_and(Copy::is_secured)
+        && !Protection::of(&configuration.settings).is_secured()
+    {
+        args.secure = true;
+        configuration = match configuration::read(&args) {
+            Ok(configuration) => configuration,
+            Err(problem) => return wrong(problem),
+        };
+        config = BrokerConfig::of(&configuration.settings);
+    }
+    let temporary = args
+        .temporary
+        .then(|| TemporaryData::create(config.node.data_dirs()));
+    _temporary = match temporary.transpose() {
+        Ok(temporary) => temporary,
+        Err(problem) => return wrong(format!("error: {problem}")),
+    };
+    if let Some(Err(error)) = copy.map(|copy| runtime.block_on(copy.write(&config))) {
+        return failed(&error);
+    }
     runtime.block_on(serve(configuration, logging, password, first_users))
+}
+
+fn failed(error: &CliError) -> ExitCode {
+    output::report(error);
+    error.exit_code()
 }
 
 fn start_logging(args: &ServeArgs) -> Result<Arc<Logging>, String> {
@@ -207,6 +249,7 @@ async fn serve(
         security,
         variables,
         is_temporary,
+        is_copy,
     }: Configuration,
     logging: Arc<Logging>,
     password: Option<String>,
@@ -241,6 +284,7 @@ async fn serve(
     let launch = Launch {
         logging: Some(logging),
         first_records,
+        is_temporary_copy: is_copy,
         ..Launch::new(Machine::real(), settings)
     };
     let launch = Launch {
@@ -270,6 +314,12 @@ async fn serve(
             let image = node.broker().metadata.image();
             Some(secured.access(&server, own, has_returned, image.access()))
         });
+        if let Some(access) = access.as_ref().filter(|_| is_copy) {
+            note(format!(
+                "The copy is secured, and has the users of its original. To connect, use {}",
+                access.options
+            ));
+        }
         if is_temporary {
             greeting::say_address(&node);
         } else {

@@ -15,6 +15,8 @@ use uuid::Uuid;
 
 use crate::startup::given::Given;
 use klamm_base::config::BrokerConfig;
+// A file in each data directory, with a random id.
+use klamm_controller::quorum::recovery::founding::TEMPORARY as MARKER;
 
 /// Nothing waits for further members or for the disk, and internal topics are quick to create.
 pub(super) const DEFAULTS: [(&str, &str); 6] = [
@@ -28,9 +30,6 @@ pub(super) const DEFAULTS: [(&str, &str); 6] = [
 
 /// With the values of a real cluster, these would send the clients of a test there, or occupy its bucket.
 const ONLY_ON_THE_COMMAND_LINE: [&str; 2] = ["advertised.listeners", "remote.log.storage.url"];
-
-/// A file in each data directory, with a random id.
-const MARKER: &str = ".klamm-temporary";
 
 /// Does what [`TemporaryData::remove`] does. `read` returns when the broker has ended and its pipe is closed.
 const REMOVE_AFTER_END: &str = r#"

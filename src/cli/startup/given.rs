@@ -41,6 +41,13 @@ impl<'a> Given<'a> {
             || self.inputs.translated.iter().any(|it| it.key == key)
     }
 
+    /// The file with only the chosen keys; `None` if it has no keys, or is not TOML.
+    pub fn file_with(&self, is_chosen: impl Fn(&str) -> bool) -> Option<String> {
+        let chosen = self.file.iter().filter(|(key, _)| is_chosen(key));
+        let lines = chosen.map(|(key, value)| format!("\"{key}\" = {value}\n"));
+        (!self.file.is_empty()).then(|| lines.collect())
+    }
+
     pub fn is_on_command_line(&self, key: &str) -> bool {
         self.set(key).next().is_some()
     }

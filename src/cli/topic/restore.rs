@@ -1,22 +1,20 @@
 //! `klamm topic restore`.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use serde::Serialize;
 
 use crate::error::{CliError, Result};
 use crate::output::{Format, note, print};
 use crate::settings::{Setting, topic_setting};
 use crate::when;
 use klamm_base::ids::TimestampMs;
-use klamm_base::metadata::uuid64;
 use klamm_client::Client;
-use klamm_client::times::shown;
-use klamm_client::words::{list, plural};
+use klamm_client::restores::{Attempt, Report};
+use klamm_client::words::plural;
 use klamm_protocol::links;
 use klamm_protocol::restores::{RestoreTopicRequest, RestoreTopicResponse};
 
@@ -26,58 +24,48 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
 #[command(
-    after_help = "The nodes copy the records into a new topic, with the same offsets, and commit the offsets that
+    after_help = "A deleted topic returns with all its records. With --at, and for a topic that still exists, the
+command restores one restore point. The LAST SEEN time in 'klamm backup list' names a deleted topic.
+
+The nodes copy the records into a new topic, with the same offsets, and commit the offsets that
 groups had for it. Its clients wait until that is complete. An interrupted command does not stop
 the nodes: repeat it to wait again, or delete the topic to give up.
 
-It needs ALTER on the cluster, and CREATE for the new topic.
+It needs ALTER on the cluster, and CREATE for the new topic. --replace also needs DELETE for it.
 
 Examples:
   klamm topic restore orders
+  klamm topic restore orders --replace    # a producer has created it again
   klamm topic restore orders --at '2h ago' --as orders-before
   klamm topic restore clicks --config retention.ms=-1 --dry-run"
 )]
 pub struct Restore {
     /// Name of the topic in the backup
     topic: String,
-    /// Restore the state at this time, such as '2h ago' [default: the topic's last state]
+    /// Restore the last restore point before this time, such as '2h ago'
     #[arg(long, value_name = "TIME", value_parser = when::past)]
     at: Option<TimestampMs>,
+    /// Restore all uploads, up to --at, and not a restore point
+    #[arg(long)]
+    latest: bool,
     /// Name of the new topic [default: the name in the backup]
     #[arg(long = "as", value_name = "NAME")]
     name: Option<String>,
+    /// Delete the topic that has the name now. It can be restored in turn
+    #[arg(long)]
+    replace: bool,
+    /// Number of replicas [default: that in the backup, at most one for each node]
+    #[arg(long, short, visible_alias = "replication-factor", value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
+    replicas: Option<i16>,
+    /// Leave out the records of missing or damaged objects
+    #[arg(long)]
+    accept_missing: bool,
     /// Replace a config of the backup; sizes and times can have units
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = topic_setting)]
     config: Vec<Setting>,
     /// Show what would be restored; create nothing
     #[arg(long)]
     dry_run: bool,
-}
-
-#[derive(Serialize)]
-struct Report<'a> {
-    topic: &'a str,
-    source: &'a str,
-    /// False for a dry run.
-    restored: bool,
-    id: Option<String>,
-    /// An earlier command has begun the restore.
-    continued: bool,
-    /// The time of the restored state.
-    at: TimestampMs,
-    /// All records that were acknowledged before this time are restored. Null if that is unknown.
-    complete_to: Option<TimestampMs>,
-    /// Transactions that were committed after the restore point are aborted.
-    has_later_commits: bool,
-    partitions: i32,
-    replication_factor: i32,
-    offsets: i64,
-    configs: BTreeMap<&'a str, &'a str>,
-    /// Retention deletes the restored records from before this time.
-    expired_before: Option<TimestampMs>,
-    exceeds_retention_bytes: bool,
-    /// The times for `--at` of other deleted topics with the same name.
-    other_deletions: &'a [TimestampMs],
 }
 
 impl Restore {
@@ -93,99 +81,45 @@ impl Restore {
             at_ms: self.at,
             configs: self.config.iter().map(setting).collect(),
             is_dry_run: self.dry_run,
+            is_latest: self.latest,
+            replaces: self.replace,
+            accepts_missing: self.accept_missing,
+            replicas: self.replicas.unwrap_or(0),
         };
-        let Some(begun) = client.restore_topic(&request).await? else {
-            return Err(CliError::failed_with_tip(
-                "this cluster cannot restore a topic",
-                "the command needs this version of klamm on all nodes",
-            ));
-        };
-        let report = Report {
-            topic: name,
-            source: &self.topic,
-            restored: !self.dry_run,
-            id: (!begun.topic_id.is_nil()).then(|| uuid64::to_string(begun.topic_id)),
-            continued: begun.is_continued,
-            at: begun.at_ms,
-            complete_to: Some(begun.complete_ms).filter(|time| *time > 0),
-            has_later_commits: begun.has_later_commits,
-            partitions: begun.partitions,
-            replication_factor: begun.replicas,
-            offsets: begun.offsets,
-            configs: begun
-                .configs
-                .iter()
-                .map(|it| (&*it.key, &*it.value))
-                .collect(),
-            expired_before: begun.expired_before_ms,
-            exceeds_retention_bytes: begun.exceeds_retention_bytes,
-            other_deletions: &begun.other_deletions_ms,
-        };
+        let begun = begin(client, &request).await?;
+        let report = Report::of(&request, &begun);
+        let findings = report.findings().join("\n") + "\n";
         if self.dry_run {
-            return format.print(&report, || report.findings() + "Nothing was changed.\n");
+            return format.print(&report, || findings + "Nothing was changed.\n");
         }
         if !format.is_json() {
-            print(&report.findings())?;
+            print(&findings)?;
         }
         wait(client, name, &begun).await?;
         format.print(&report, || {
-            format!("Restored topic {name}. Groups have the offsets that they had at the restore point.\n")
+            format!("Restored topic {name}. {}\n", report.groups())
         })
     }
 }
 
-impl Report<'_> {
-    fn findings(&self) -> String {
-        let mut text = format!(
-            "The backup has {} as of {}: {}, {}.\n",
-            self.source,
-            shown(self.at),
-            plural(self.partitions, "partition"),
-            plural(self.offsets, "offset"),
-        );
-        if let Some(time) = self.complete_to {
-            text += &format!(
-                "It is complete up to {}. Later records may be missing.\n",
-                shown(time)
-            );
-        } else if !self.continued {
-            text += "It is unknown up to which time it is complete.\n";
+/// Waits for the last uploads of a deleted topic.
+async fn begin(client: &Client, request: &RestoreTopicRequest) -> Result<RestoreTopicResponse> {
+    let mut reported: Option<Instant> = None;
+    loop {
+        match client.restore_topic(request).await? {
+            Attempt::Begun(begun) => return Ok(*begun),
+            Attempt::Closing(why) if reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) => {
+                note(why);
+                reported = Some(Instant::now());
+            }
+            Attempt::Closing(_) => {}
+            Attempt::Unsupported => {
+                return Err(CliError::failed_with_tip(
+                    "this cluster cannot restore a topic",
+                    "the command needs this version of klamm on all nodes",
+                ));
+            }
         }
-        if self.has_later_commits {
-            text +=
-                "Later transactions are aborted, because some of their records may be missing.\n";
-        }
-        let configs = self
-            .configs
-            .iter()
-            .map(|(key, value)| format!("{key}={value}"));
-        let configs = if self.configs.is_empty() {
-            "the default configs".to_owned()
-        } else {
-            list(configs)
-        };
-        let replicas = plural(self.replication_factor, "replica");
-        text += &format!("Topic {} gets {replicas} and {configs}.\n", self.topic);
-        if self.continued {
-            text += "An earlier command has begun this restore, so its time and configs apply.\n";
-        }
-        if let Some(time) = self.expired_before {
-            text += &format!(
-                "After the restore, retention deletes the records from before {}. A longer retention.ms keeps them.\n",
-                shown(time)
-            );
-        }
-        if self.exceeds_retention_bytes {
-            text += "After the restore, retention may delete the oldest records. A larger retention.bytes keeps them.\n";
-        }
-        for time in self.other_deletions {
-            text += &format!(
-                "The backup has another topic {}, which was deleted. To restore that one, add --at {}.\n",
-                self.source,
-                shown(*time)
-            );
-        }
-        text
     }
 }
 

@@ -36,7 +36,8 @@ impl Admin {
             operation_timeout: TIMEOUT,
             ..ClientOptions::default()
         };
-        let client = Client::new(vec![address.parse().map_err(BenchError::Usage)?], options);
+        let client =
+            Client::of_one_cluster(vec![address.parse().map_err(BenchError::Usage)?], options);
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|source| BenchError::Io {
             address: address.to_owned(),

@@ -7,6 +7,7 @@ import { route } from "./lib/route.js";
 import { received, session } from "./lib/session.js";
 import { profile } from "./lib/shell.js";
 import { Acls } from "./screens/acls.js";
+import { Backup } from "./screens/backup.js";
 import { Events } from "./screens/events.js";
 import { Group } from "./screens/group.js";
 import { Groups } from "./screens/groups.js";
@@ -34,6 +35,7 @@ const SCREENS = new Map([
   ["new-schema", [NewSchema]],
   ["users", [Users]],
   ["acls", [Acls]],
+  ["backup", [Backup]],
   ["events", [Events]],
 ]);
 

@@ -9,10 +9,13 @@ use std::sync::Arc;
 use crate::Controller;
 use crate::decision::Decision;
 use klamm_base::ids::{BrokerId, TopicId};
+use klamm_base::metadata::deleted_topics::DeletedTopic;
 use klamm_base::metadata::uploads::Claim;
 use klamm_base::metadata::{MetadataImage, MetadataRecord, PartitionChange};
 use klamm_base::{ApiError, ErrorCode};
-use klamm_protocol::bucket::{ChangeBucketRequest, ChangeBucketResponse, UploadCommit};
+use klamm_protocol::bucket::{
+    ChangeBucketRequest, ChangeBucketResponse, UploadCommit, WholePartition,
+};
 
 /// # Errors
 /// STALE_BROKER_EPOCH; UNSUPPORTED_VERSION before level 2 of `klamm.version`.
@@ -27,10 +30,9 @@ pub(crate) fn change_bucket(
     let may_claim = request.replaces_claim || draft.bucket().claim().is_none();
     if let Some(token) = request.claim.filter(|_| may_claim) {
         let cluster_id = cluster.cluster_id.clone();
-        records.push(MetadataRecord::BucketClaim(Arc::new(Claim {
-            cluster_id,
-            token,
-        })));
+        records.push(MetadataRecord::BucketClaim(Arc::new(Claim::new(
+            cluster_id, token,
+        ))));
     }
     if draft.own_claim().is_some() {
         let mut seen = HashSet::new();
@@ -45,8 +47,39 @@ pub(crate) fn change_bucket(
     let undated = request.deleted.iter();
     let undated = undated.filter(|id| draft.bucket().deleted_at(**id) == Some(0));
     records.extend(undated.map(|id| deleted(id, Some(request.deleted_ms))));
+    records.extend(whole_topics(draft, &request.whole));
+    let purged = request.purged.iter();
+    let purged = purged.filter(|id| draft.bucket().restorable_topic(**id).is_some());
+    records.extend(purged.map(|id| MetadataRecord::DeletedTopic {
+        topic_id: *id,
+        topic: None,
+    }));
     records.extend(request.emptied.iter().map(|id| deleted(id, None)));
     Ok(Decision::divisible(records, ChangeBucketResponse {}))
+}
+
+/// One record for each deleted topic of which these partitions are news.
+fn whole_topics(
+    draft: &MetadataImage,
+    whole: &[WholePartition],
+) -> impl Iterator<Item = MetadataRecord> {
+    whole
+        .chunk_by(|a, b| a.topic_id == b.topic_id)
+        .filter_map(|reports| {
+            let topic_id = reports[0].topic_id;
+            let before = draft.bucket().restorable_topic(topic_id)?;
+            let mut topic = DeletedTopic::clone(before);
+            for report in reports {
+                let partition = topic
+                    .partitions
+                    .get_mut(usize::try_from(report.partition).ok()?)?;
+                (partition.bytes, partition.is_whole) = (report.bytes, true);
+            }
+            (topic != **before).then(|| MetadataRecord::DeletedTopic {
+                topic_id,
+                topic: Some(Arc::new(topic)),
+            })
+        })
 }
 
 fn accept(

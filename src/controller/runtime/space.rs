@@ -58,6 +58,7 @@ fn helps(record: &MetadataRecord) -> bool {
     matches!(
         record,
         RemoveTopic { .. }
+            | DeletedTopic { .. }
             | Config { .. }
             | RemoveAccessControlEntry { .. }
             | RemoveDelegationToken { .. }

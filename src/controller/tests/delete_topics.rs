@@ -79,7 +79,7 @@ fn results_match_kafka() {
         let request = DeleteTopicsRequest::default().with_topics(states(&world, asked));
         let decision = world
             .controller
-            .delete_topics(&world.image, &request, 6)
+            .delete_topics(&world.image, &request, 6, 0)
             .unwrap();
         let results = world.take(decision).responses;
         let mut code_and_message: Vec<String> = results
@@ -111,7 +111,7 @@ fn versions_before_6_use_topic_names() {
     let request = DeleteTopicsRequest::default().with_topic_names(vec![text("a").into()]);
     let decision = world
         .controller
-        .delete_topics(&world.image, &request, 5)
+        .delete_topics(&world.image, &request, 5, 0)
         .unwrap();
     assert_eq!(world.take(decision).responses[0].error_code, 0);
     assert!(world.image.topics().is_empty());
@@ -129,7 +129,7 @@ fn deletion_can_be_disabled() {
         assert_eq!(
             world
                 .controller
-                .delete_topics(&world.image, &request, version)
+                .delete_topics(&world.image, &request, version, 0)
                 .unwrap_err()
                 .code,
             code

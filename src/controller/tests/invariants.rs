@@ -121,7 +121,7 @@ fn run(world: &mut World, step: &Step) {
                 DeleteTopicsRequest::default().with_topic_names(vec![text(NAMES[name]).into()]);
             let decision = world
                 .controller
-                .delete_topics(&world.image, &request, 5)
+                .delete_topics(&world.image, &request, 5, 0)
                 .unwrap();
             world.take(decision);
         }

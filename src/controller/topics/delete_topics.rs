@@ -2,9 +2,11 @@
 //! is flexible; v5 adds error messages and THROTTLING_QUOTA_EXCEEDED (KIP-599); v6 adds topic ids
 //! (KIP-516).
 //!
-//! One record removes a topic with all its partitions. Brokers delete the logs when they apply it.
+//! One record removes a topic with all its partitions. Brokers delete the logs when they apply it, or
+//! after their last upload (decision 0071).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
@@ -15,8 +17,11 @@ use crate::Controller;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::ids::TopicId;
-use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_base::config::{Overrides, TopicConfig};
+use klamm_base::coordinator_topics;
+use klamm_base::ids::{TimestampMs, TopicId};
+use klamm_base::metadata::deleted_topics::{DeletedPartition, DeletedTopic};
+use klamm_base::metadata::{MetadataImage, MetadataRecord, ResourceType, TopicImage};
 
 impl Controller {
     /// `version`, the API version of the request, decides the error code when deletion is disabled.
@@ -28,6 +33,7 @@ impl Controller {
         draft: &MetadataImage,
         request: &DeleteTopicsRequest,
         version: i16,
+        now: TimestampMs,
     ) -> Result<Decision<DeleteTopicsResponse>, ApiError> {
         if !self.config.log.delete_topic_enable {
             return Err(match version {
@@ -43,15 +49,73 @@ impl Controller {
         };
         deletion.run(request);
         let Deletion {
-            records, results, ..
+            mut records,
+            results,
+            chosen,
+            ..
         } = deletion;
         if records.len() > MAX_RECORDS_PER_USER_OP {
             return Err(ApiError::too_many_records());
         }
+        let topics = chosen.iter().filter_map(|id| draft.topic_by_id(*id));
+        records.extend(topics.filter_map(|topic| self.keep_for_restore(draft, topic, now)));
         Ok(Decision::atomic(
             records,
             DeleteTopicsResponse::default().with_responses(results),
         ))
+    }
+
+    /// The record that follows RemoveTopic, and has the leaders upload the topic to its end. `None` if the topic
+    /// gets no backup.
+    pub(super) fn keep_for_restore(
+        &self,
+        draft: &MetadataImage,
+        topic: &TopicImage,
+        now: TimestampMs,
+    ) -> Option<MetadataRecord> {
+        if draft.klamm_version() < 4
+            || draft.own_claim().is_none()
+            || !draft.bucket().has_room_for_deletion()
+        {
+            return None;
+        }
+        // A restore that was given up must not hide its original.
+        if draft.is_being_restored(topic.id) || coordinator_topics::content(&topic.name).is_some() {
+            return None;
+        }
+        let own = draft.configs().get(ResourceType::Topic, &topic.name).iter();
+        let configs: Overrides = own
+            .map(|(key, value)| (key.to_string(), value.to_string()))
+            .collect();
+        if !TopicConfig::resolve(&self.settings, &configs).is_uploaded() {
+            return None;
+        }
+        let partitions = topic.partitions.iter().map(|partition| {
+            let manifest = partition
+                .uploads()
+                .and_then(|uploads| uploads.manifest.as_ref());
+            DeletedPartition {
+                leader_epoch: partition.leader_epoch,
+                bytes: manifest.map_or(0, |manifest| manifest.bytes),
+                is_whole: false,
+            }
+        });
+        let deleted = DeletedTopic {
+            name: topic.name.clone(),
+            deleted_ms: now,
+            replicas: topic
+                .partitions
+                .iter()
+                .map(|it| it.settled_replicas())
+                .max()
+                .unwrap_or(1) as i16,
+            configs,
+            partitions: partitions.collect(),
+        };
+        Some(MetadataRecord::DeletedTopic {
+            topic_id: topic.id,
+            topic: Some(Arc::new(deleted)),
+        })
     }
 }
 

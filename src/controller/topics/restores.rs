@@ -1,7 +1,8 @@
 //! BeginRestore and ReportRestore: create a topic that its leaders fill from the backup, and open it to clients
 //! when all have done so (decision 0064).
 //!
-//! Invariant: a topic and its TopicRestore record are in one batch, so no client can use it first.
+//! Invariant: a topic and its TopicRestore record are in one batch, so no client can use it first. So is the
+//! deletion of the topic that it replaces.
 
 use std::sync::Arc;
 
@@ -11,8 +12,9 @@ use kafka_protocol::protocol::StrBytes;
 use super::create_topics::{NewNames, check_name};
 use crate::Controller;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
+use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::restores::TopicRestore;
-use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord, TopicImage};
 use klamm_base::{ApiError, ErrorCode};
 use klamm_protocol::restores::{
     BeginRestoreRequest, BeginRestoreResponse, ReportRestoreRequest, ReportRestoreResponse,
@@ -25,6 +27,7 @@ impl Controller {
         &mut self,
         draft: &MetadataImage,
         request: &BeginRestoreRequest,
+        now: TimestampMs,
     ) -> Result<Decision<BeginRestoreResponse>, ApiError> {
         if draft.klamm_version() < 3 {
             return Err(ErrorCode::UnsupportedVersion.into());
@@ -39,6 +42,16 @@ impl Controller {
         {
             return Err(ErrorCode::InvalidRequest.into());
         }
+        let mut records = Vec::new();
+        let mut draft = draft.clone();
+        if request.replaces
+            && let Some(topic) = draft.topic(&request.name).cloned()
+        {
+            records.extend(self.make_way(&draft, &topic, now)?);
+            let removed = draft.replay(&records[0], &mut MetadataDelta::default());
+            removed.expect("the topic is in this image");
+        }
+        let draft = &draft;
         check_name(draft, &mut NewNames::new(self.ignores_case), &request.name)?;
         let configs = request.configs.iter().map(|setting| {
             CreatableTopicConfig::default()
@@ -50,7 +63,6 @@ impl Controller {
             .with_num_partitions(ends.len() as i32)
             .with_replication_factor(request.replication_factor)
             .with_configs(configs.collect());
-        let mut records = Vec::new();
         let created = self.create_topic(draft, &topic, &mut records, None)?;
         for record in &mut records {
             if let MetadataRecord::Partition {
@@ -70,6 +82,7 @@ impl Controller {
             last_snapshot: request.last_snapshot,
             ends: ends.clone(),
             has_members: request.has_members,
+            accepts_missing: request.accepts_missing,
             ..TopicRestore::default()
         };
         records.push(MetadataRecord::TopicRestore {
@@ -85,6 +98,36 @@ impl Controller {
             response.topic_id = Default::default();
         }
         Ok(Decision::atomic(records, response))
+    }
+
+    /// Deletes a topic for the sake of a restore, but only if that can be undone.
+    fn make_way(
+        &self,
+        draft: &MetadataImage,
+        topic: &TopicImage,
+        now: TimestampMs,
+    ) -> Result<Vec<MetadataRecord>, ApiError> {
+        let name = &topic.name;
+        let refused = |message: String| ApiError::new(ErrorCode::PolicyViolation, message);
+        if !self.config.log.delete_topic_enable {
+            return Err(refused(format!(
+                "Topic {name} cannot be replaced, because delete.topic.enable is false. Restore the backup beside it, with --as NAME."
+            )));
+        }
+        if draft.active_mirror(name).is_some() {
+            return Err(refused(format!(
+                "Topic {name} cannot be replaced while a link copies it. Restore the backup beside it, with --as NAME."
+            )));
+        }
+        let Some(kept) = self.keep_for_restore(draft, topic, now) else {
+            return Err(refused(format!(
+                "The present topic {name} gets no backup, so its records would be lost. `klamm backup status` shows why. Restore the backup beside it with --as NAME, or delete the topic first."
+            )));
+        };
+        Ok(vec![
+            MetadataRecord::RemoveTopic { topic_id: topic.id },
+            kept,
+        ])
     }
 }
 
@@ -108,14 +151,22 @@ pub(crate) fn report_restore(
             restore.pending.remove(&report.partition);
         }
     }
-    let record = (restore != **before).then(|| MetadataRecord::TopicRestore {
-        topic_id,
-        restore: Arc::new(restore),
-    });
-    Ok(Decision::atomic(
-        record.into_iter().collect(),
-        ReportRestoreResponse {},
-    ))
+    let mut records = Vec::new();
+    if restore != **before {
+        let source_id = restore.source_id;
+        let was_left_out = draft.topic_by_id(source_id).is_none()
+            && draft.bucket().deleted_at(source_id).is_none();
+        if restore.is_complete() && was_left_out && restore.source == topic.name {
+            // The topic is back, so its former objects may expire like those of a deleted topic.
+            records.push(MetadataRecord::DeletedUploads {
+                topic_id: source_id,
+                deleted_ms: Some(0),
+            });
+        }
+        let restore = Arc::new(restore);
+        records.push(MetadataRecord::TopicRestore { topic_id, restore });
+    }
+    Ok(Decision::atomic(records, ReportRestoreResponse {}))
 }
 
 /// `None` for the steps between the beginning and the end.

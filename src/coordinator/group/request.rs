@@ -189,6 +189,7 @@ responses! {
         StreamsGroup(Result<Box<StreamsGroup>, ApiError>),
         StateChange(Result<StateChange, ApiError>),
         StateChanged(Result<(), ApiError>),
+        Removed(crate::positions::RemovedPositions),
         Done(()),
     }
 }

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use super::batches::{below, combine, complete_count};
 use super::queue::{self, open_of};
 use super::record::{Record, ShareKey, Snapshot, Update};
+use crate::positions::{GroupPosition, RemovedPositions};
 use crate::shard::{
-    At, Effects, Position, RequestId, Shard, TransactionResult, Undecodable, Write,
+    At, Effects, Position, RequestId, Shard, TransactionResult, Undecodable, Write, responses,
 };
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, ProducerId, TopicId};
@@ -32,6 +33,25 @@ pub enum ShareRequest {
         asked: PartitionState,
     },
     TopicsDeleted(Vec<TopicId>),
+}
+
+responses! {
+    ShareResponse {
+        State(Result<PartitionState, ErrorCode>),
+        Removed(RemovedPositions),
+    }
+}
+
+impl ShareKey {
+    pub fn position(&self, start_offset: Offset) -> GroupPosition {
+        GroupPosition {
+            group: self.group.to_string(),
+            is_share: true,
+            partition: self.partition,
+            offset: start_offset,
+            metadata: String::new(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -271,7 +291,7 @@ impl ShareShard {
 impl Shard for ShareShard {
     type Record = Record;
     type Request = ShareRequest;
-    type Response = Result<PartitionState, ErrorCode>;
+    type Response = ShareResponse;
 
     fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
         record.encode()
@@ -335,7 +355,7 @@ impl Shard for ShareShard {
         let mut records = Vec::new();
         let response = match request {
             ShareRequest::State { api, key, asked } => {
-                self.decide(at, api, key, &asked, &mut records)
+                self.decide(at, api, key, &asked, &mut records).into()
             }
             ShareRequest::TopicsDeleted(topics) => {
                 let topics = BTreeSet::from_iter(topics);
@@ -344,7 +364,14 @@ impl Shard for ShareShard {
                     .keys()
                     .filter(|key| topics.contains(&key.topic_id));
                 records.extend(gone.flat_map(tombstones));
-                Ok(PartitionState::default())
+                let starts = self
+                    .start_offsets()
+                    .filter(|(key, _)| topics.contains(&key.topic_id));
+                ShareResponse::Removed(
+                    starts
+                        .map(|(key, offset)| (key.topic_id, key.position(offset)))
+                        .collect(),
+                )
             }
         };
         Effects {

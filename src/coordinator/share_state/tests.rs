@@ -49,7 +49,7 @@ impl World {
             loaded.replay(position, Record::decode(key, Some(value)).unwrap());
         }
         assert_eq!(loaded, self.shard);
-        effects.replies.pop().unwrap().1
+        effects.replies.pop().unwrap().1.into()
     }
 }
 

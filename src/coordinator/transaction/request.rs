@@ -167,6 +167,8 @@ pub enum TransactionRequest {
     Compare(SeenEpoch),
     /// Which of these transactions, each open in a partition, get a marker from this shard.
     WillEnd(Arc<[(ProducerId, TopicPartition)]>),
+    /// The producers whose transactions include a partition of this topic, and have not ended.
+    ProducersIn(Arc<str>),
     /// Decides no commit for at most `limit`, while a restore point is cut.
     Hold {
         cut: i64,
@@ -208,6 +210,7 @@ responses! {
         Described(Vec<Described>),
         Listed(Vec<Listed>),
         Known(Vec<usize>),
+        Producers(Vec<ProducerId>),
         Held(Option<Offset>),
         Done(()),
     }

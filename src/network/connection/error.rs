@@ -40,6 +40,15 @@ pub enum ClientError {
         address: Address,
         source: Box<ClientError>,
     },
+    /// The cluster has sent the client to another one.
+    #[error(
+        "{address} belongs to the cluster {found}, and not to the cluster {expected} that has named this address; nothing was sent to it. Correct advertised.listeners of the cluster {expected}"
+    )]
+    OtherCluster {
+        address: Address,
+        expected: String,
+        found: String,
+    },
     #[error("{address} closed the connection{}", api.map(|api| format!(" on {api}")).unwrap_or_default())]
     Closed {
         address: Address,

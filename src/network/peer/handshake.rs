@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
@@ -12,6 +13,7 @@ use crate::connection::{Address, ClientError, ClientOptions, Connection, Resolve
 use crate::security::tls::TlsClient;
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
+use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::peer::{Member, PeerHelloRequest, PeerProofRequest, VERSION};
 
@@ -176,4 +178,22 @@ pub fn address_of(member: &Member) -> Option<(BrokerId, Address)> {
 pub(super) fn refused(connection: &Connection, code: ErrorCode, message: &str) -> ClientError {
     let subject = format!("connecting to the node at {}", connection.address());
     ClientError::refused_with(subject, code, Some(message))
+}
+
+/// The id of the cluster at the other end; `None` if the broker is too old to have one. klamm tells it without a
+/// login, and before it has joined its cluster.
+pub async fn cluster_id_at(connection: &Connection) -> Result<Option<String>, ClientError> {
+    if connection
+        .versions()
+        .supported_features
+        .contains_key(KLAMM_VERSION)
+    {
+        return Ok(Some(greet(connection, -1).await?.cluster_id));
+    }
+    if connection.version_of::<MetadataRequest>()? < 2 {
+        return Ok(None);
+    }
+    let request = MetadataRequest::default().with_topics(Some(Vec::new()));
+    let metadata = connection.send(&request).await?;
+    Ok(metadata.cluster_id.map(|id| id.to_string()))
 }

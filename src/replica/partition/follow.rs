@@ -158,11 +158,11 @@ impl Partition {
         if !state.check_copy(fetched, now)? {
             return Ok(None);
         }
-        let is_joining = state.is_joining;
+        let (is_joining, is_moving) = (state.is_joining, state.is_moving_here);
         let log = state.followed_at(leader_epoch, offset)?;
         let appended = match fetched.records.is_empty() {
             true => Ok(()),
-            false => self.append_fetched(log, &fetched.records, leader_epoch, now),
+            false => self.append_fetched(log, &fetched.records, leader_epoch, is_moving, now),
         };
         // Also after a failed append: deleting records is what frees a full disk.
         let end = log.log_end_offset();
@@ -192,10 +192,16 @@ impl Partition {
         log: &mut Log,
         records: &Bytes,
         leader_epoch: LeaderEpoch,
+        is_moving: bool,
         now: TimestampMs,
     ) -> Result<(), FollowError> {
+        let check_room = if is_moving || log.config().active_mirror().is_some() {
+            Log::check_room_in_background
+        } else {
+            Log::check_room
+        };
         if coordinator_topics::content(&self.name.topic).is_none()
-            && let Err(no_room) = log.check_room(records.len())
+            && let Err(no_room) = check_room(log, records.len())
         {
             let markers = log.part_for_reserve(records);
             if markers.len() < records.len() {

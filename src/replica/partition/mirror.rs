@@ -250,7 +250,7 @@ fn append(
     leader_epoch: LeaderEpoch,
     now: TimestampMs,
 ) -> Result<(), MirrorError> {
-    if let Err(no_room) = log.check_room(records.len())
+    if let Err(no_room) = log.check_room_in_background(records.len())
         && log.part_for_reserve(records).len() < records.len()
     {
         return Err(MirrorError::Disk(no_room));

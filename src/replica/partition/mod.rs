@@ -5,6 +5,7 @@
 //! woken after the lock is released; the lock is never held across an await.
 
 mod append;
+mod closed;
 mod durability;
 mod follow;
 mod followers;
@@ -32,6 +33,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 pub use self::append::PartitionAppend;
+pub use self::closed::ClosedPartition;
 pub(crate) use self::durability::has_durable_stream;
 pub use self::follow::{FetchPosition, FetchedRecords, FollowError};
 use self::lock::PartitionLock;

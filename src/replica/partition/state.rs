@@ -69,6 +69,8 @@ pub(super) struct State {
     pub(super) appends_with_readers: u8,
     /// This follower is outside of the ISR, so its next fetch may let it join.
     pub(super) is_joining: bool,
+    /// A move adds this replica, and no producer waits for it yet.
+    pub(super) is_moving_here: bool,
     /// The partition epoch of the applied metadata.
     pub(super) partition_epoch: i32,
     /// The highest high watermark that the leader of this epoch has reported.
@@ -88,6 +90,7 @@ impl State {
             is_high_watermark_confirmed: log.as_ref().is_some_and(|log| log.log_end_offset() == 0),
             appends_with_readers: 0,
             is_joining: false,
+            is_moving_here: false,
             partition_epoch: -1,
             leader_high_watermark: 0,
             source_start: 0,
@@ -159,6 +162,8 @@ impl State {
         // An answer of the leader may be newer than the metadata.
         self.is_joining &= self.partition_epoch == registration.partition_epoch;
         self.is_joining |= registration.has_leader() && !registration.isr.contains(&own);
+        self.is_moving_here =
+            registration.adding().contains(&own) && !registration.isr.contains(&own);
         self.partition_epoch = registration.partition_epoch;
         if self.role.leader_epoch() != registration.leader_epoch {
             self.leader_high_watermark = 0;

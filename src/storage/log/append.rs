@@ -80,6 +80,15 @@ impl Log {
         Ok(directory.room.admit(bytes as u64, disk, directory.path())?)
     }
 
+    /// Like [`Self::check_room`], for records that no producer waits for.
+    pub fn check_room_in_background(&self, bytes: usize) -> Result<(), AppendError> {
+        let directory = self.directory();
+        let disk = &**directory.disk();
+        Ok(directory
+            .room
+            .admit_in_background(bytes as u64, disk, directory.path())?)
+    }
+
     /// Appends a batch built by the broker: a coordinator's records or a control record. Skips the
     /// checks for client batches.
     pub fn append_built(

@@ -162,6 +162,16 @@ impl Log {
         self.rename_directory(&to)
     }
 
+    /// Has the files of a retired log removed, `file.delete.delay.ms` after its deletion.
+    pub fn remove_files_later(&self, deleted_ms: TimestampMs) {
+        assert!(
+            self.shared.is_deleted(),
+            "only a retired log loses its files"
+        );
+        let due = deleted_ms.saturating_add(self.config.file_delete_delay_ms);
+        self.directory().deletions.schedule_dir(self.dir(), due);
+    }
+
     /// Renames the directory so that the log is no longer served but keeps its data; an operator
     /// decides what happens to it. Returns the new path.
     pub(crate) fn put_aside(&mut self, unique: u128) -> Result<PathBuf, LogError> {

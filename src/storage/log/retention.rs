@@ -168,7 +168,7 @@ impl Log {
         );
         // A timestamp in the future must not keep the segment on the disk (KAFKA-20609).
         let newest = || Ok::<_, LogError>(self.newest_time(segment)?.min(segment.modified()));
-        Ok(self.directory().room.is_low()
+        Ok(self.directory().room.is_wanted()
             || (!self.is_follower
                 && (is_too_large(self.size(), segment.size(), bytes)
                     || (ms >= 0 && now.saturating_sub(newest()?) > ms))))

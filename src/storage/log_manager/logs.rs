@@ -134,20 +134,29 @@ impl LogManager {
     /// and [`Self::tick`] retries.
     ///
     /// Each call syncs a directory once and writes its checkpoints, so delete many logs at once.
-    pub fn delete_logs(
+    pub fn delete_logs(&self, logs: Vec<Log>, now: TimestampMs) -> Vec<(TopicPartition, LogError)> {
+        let (retired, failures) = self.retire_logs(logs, now);
+        retired.iter().for_each(|log| log.remove_files_later(now));
+        failures
+    }
+
+    /// The first half of [`Self::delete_logs`]. The returned logs can be read until
+    /// [`Log::remove_files_later`], or until the process ends.
+    pub fn retire_logs(
         &self,
         mut logs: Vec<Log>,
         now: TimestampMs,
-    ) -> Vec<(TopicPartition, LogError)> {
-        let mut failures = Vec::new();
+    ) -> (Vec<Log>, Vec<(TopicPartition, LogError)>) {
+        let (mut retired, mut failures) = (Vec::new(), Vec::new());
         for directory in self.directories() {
             let here = logs.extract_if(.., |log| Arc::ptr_eq(log.directory(), directory));
             let mut here: Vec<Log> = here.collect();
             let mut deleted = BTreeSet::new();
-            for (result, log) in self.delete(&mut here, now).into_iter().zip(here) {
+            for (result, log) in self.retire(&mut here, now).into_iter().zip(here) {
                 let partition = log.partition().clone();
                 let Err(error) = result else {
                     deleted.insert(partition);
+                    retired.push(log);
                     continue;
                 };
                 if matches!(error, LogError::Refused { .. }) {
@@ -157,11 +166,11 @@ impl LogManager {
             }
             let _ = forget(directory, &deleted);
         }
-        failures
+        (retired, failures)
     }
 
-    /// Deletes logs of one directory. Returns the result for each.
-    fn delete(&self, logs: &mut [Log], now: TimestampMs) -> Vec<Result<(), LogError>> {
+    /// Renames logs of one directory. Returns the result for each.
+    fn retire(&self, logs: &mut [Log], now: TimestampMs) -> Vec<Result<(), LogError>> {
         let rename = |log: &mut Log| log.mark_deleted(self.unique(now));
         let renamed: Vec<_> = logs.iter_mut().map(rename).collect();
         let mut is_synced = false;
@@ -174,8 +183,6 @@ impl LogManager {
                     synced.map_err(|error| judge(directory, error))?;
                     is_synced = true;
                 }
-                let due = now.saturating_add(log.config().file_delete_delay_ms);
-                directory.deletions.schedule_dir(log.dir(), due);
                 Ok(())
             });
             // In an offline directory, no other log can take the name.
@@ -192,7 +199,8 @@ impl LogManager {
         let is_left = |undeleted: &mut Undeleted| {
             let deleted = match undeleted {
                 Undeleted::Open(log) => {
-                    self.delete(std::slice::from_mut(&mut **log), now).remove(0)
+                    let retired = self.retire(std::slice::from_mut(&mut **log), now).remove(0);
+                    retired.map(|()| log.remove_files_later(now))
                 }
                 Undeleted::Unopened {
                     partition,

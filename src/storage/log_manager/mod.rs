@@ -306,7 +306,21 @@ impl LogManager {
     /// Whether a directory is nearly full. Retention should then run soon.
     pub fn wants_room(&self) -> bool {
         self.directories()
-            .any(|directory| directory.offline().is_none() && directory.room.is_low())
+            .any(|directory| directory.offline().is_none() && directory.room.is_wanted())
+    }
+
+    /// The bytes that restores may write to all directories. `None` if a file system does not report its free space.
+    pub fn background_room(&self) -> Option<u64> {
+        let online = self
+            .directories()
+            .filter(|directory| directory.offline().is_none());
+        online
+            .map(|directory| {
+                directory
+                    .room
+                    .in_background(&**directory.disk(), directory.path())
+            })
+            .sum()
     }
 
     /// Removes the records that were set aside if they have expired or take too much space. Without a
@@ -342,7 +356,7 @@ impl LogManager {
             directory.refresh_room();
             // Deleted files go before producers lack their space. They also go if the clock was set back: their
             // time might not come for long.
-            let may_stay = directory.room.fits_in_background(0, disk, directory.path());
+            let may_stay = directory.room.in_background(disk, directory.path()) != Some(0);
             let due = if !may_stay || was_clock_set_back {
                 TimestampMs::MAX
             } else {

@@ -179,7 +179,11 @@ impl Refill {
     fn check_room(&self, bytes: u64) -> Result<(), RefillError> {
         let directory = self.view.shared.directory();
         let (disk, path) = (&**directory.disk(), directory.path());
-        if bytes == 0 || directory.room.fits_in_background(bytes, disk, path) {
+        if directory
+            .room
+            .admit_in_background(bytes, disk, path)
+            .is_ok()
+        {
             return Ok(());
         }
         Err(RefillError::NoRoom(path.to_owned()))

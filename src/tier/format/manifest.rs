@@ -35,10 +35,6 @@ pub struct Manifest {
     pub entries: Vec<Entry>,
     /// The transactions whose markers come after `end`. A restore writes them, because a link needs them.
     pub unmarked: BTreeMap<ProducerId, Unmarked>,
-    /// No commit marker is at or above this offset.
-    pub commits_to: Offset,
-    /// Compaction may have removed tombstones below this offset before they were uploaded.
-    pub purged_to: Offset,
     /// `None` in version 0, which has no pages either.
     pub origin: Option<Origin>,
 }
@@ -157,8 +153,6 @@ impl Manifest {
             complete_ms: 0,
             entries: Vec::new(),
             unmarked: BTreeMap::new(),
-            commits_to: 0,
-            purged_to: 0,
             origin: None,
         }
     }
@@ -179,11 +173,6 @@ impl Manifest {
 
     pub fn is_flat(&self) -> bool {
         self.entries.iter().all(|entry| entry.page.is_none())
-    }
-
-    /// Whether a transaction with records in it may have been committed at or above `offset`.
-    pub fn has_commit_from(&self, offset: Offset) -> bool {
-        self.commits_to > offset || self.unmarked.values().any(|txn| !txn.is_aborted)
     }
 
     pub fn push(&mut self, entry: Entry) {
@@ -210,8 +199,6 @@ impl Manifest {
             return;
         }
         assert!(self.is_flat(), "a page cannot end earlier");
-        // The transactions without markers are no longer known.
-        self.commits_to = self.end;
         let start = self.start;
         self.entries.retain(|entry| entry.start.max(start) < offset);
         if let Some(last) = self.entries.last_mut() {
@@ -282,8 +269,9 @@ impl Manifest {
                 w.bool(txn.is_aborted);
             });
             if let Some(origin) = &self.origin {
-                w.i64(self.commits_to);
-                w.i64(self.purged_to);
+                // Release 0.5 expects commits, and missing tombstones, only below these offsets.
+                w.i64(self.end);
+                w.i64(if self.is_compacted { self.end } else { 0 });
                 w.str(&origin.cluster_id);
                 w.i64(origin.written_ms);
             }
@@ -318,14 +306,10 @@ impl Manifest {
                 Ok(entry)
             })?,
             unmarked: r.list(3, read_unmarked)?,
-            commits_to: 0,
-            purged_to: 0,
             origin: None,
         };
-        manifest.commits_to = manifest.end;
         if version >= 1 {
-            manifest.commits_to = r.i64()?;
-            manifest.purged_to = r.i64()?;
+            let (_commits_to, _purged_to) = (r.i64()?, r.i64()?);
             manifest.origin = Some(Origin {
                 cluster_id: r.text()?,
                 written_ms: r.i64()?,

@@ -2,6 +2,7 @@
 //!
 //! All but the parts have the same frame: four letters, a version, the fields, and a CRC-32C.
 
+pub mod ending;
 pub mod index;
 pub mod manifest;
 pub mod names;

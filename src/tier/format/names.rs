@@ -3,6 +3,8 @@
 //! ```text
 //! owner/<cluster id>.<token>
 //! cluster/<number>-<time>.<token>.{snapshot,point,partial}
+//! checked/<time>-<interval>
+//! <topic id>/end/<time of the deletion>-<node>.end
 //! <topic id>/<partition>/<sequence>-<leader epoch>-<random>.{manifest,page,index,0.log,1.log,…,tail}
 //! ```
 
@@ -10,12 +12,14 @@ use std::fmt;
 
 use uuid::Uuid;
 
-use klamm_base::ids::{TimestampMs, TopicId};
+use klamm_base::ids::{BrokerId, TimestampMs, TopicId};
 use klamm_base::metadata::uploads::{Claim, UploadName};
 use klamm_base::metadata::uuid64;
 
 pub const OWNERS: &str = "owner";
 pub const SNAPSHOTS: &str = "cluster";
+pub const CHECKS: &str = "checked";
+const ENDINGS: &str = "end";
 /// The end of the name of a file in a directory while it is written.
 pub const UNFINISHED: &str = ".tmp";
 
@@ -180,8 +184,55 @@ pub fn owner_path(claim: &Claim) -> String {
 
 pub fn parse_owner(name: &str) -> Option<Claim> {
     let (cluster_id, token) = name.rsplit_once('.')?;
-    Some(Claim {
-        cluster_id: cluster_id.into(),
-        token: uuid64::parse(token)?,
-    })
+    Some(Claim::new(cluster_id.into(), uuid64::parse(token)?))
+}
+
+pub fn endings_folder(id: TopicId) -> String {
+    format!("{}/{ENDINGS}", topic_folder(id))
+}
+
+/// A restored cluster can delete a topic a second time, so the name has the time.
+pub fn ending_path(id: TopicId, deleted_ms: TimestampMs, node: BrokerId) -> String {
+    format!("{}/{deleted_ms}-{node}.end", endings_folder(id))
+}
+
+/// The time of the deletion, from a name in the folder of endings.
+pub fn parse_ending(name: &str) -> Option<TimestampMs> {
+    let (time, node) = name.strip_suffix(".end")?.split_once('-')?;
+    node.parse::<BrokerId>().ok()?;
+    time.parse().ok()
+}
+
+/// Whether klamm has written the object with this name in the folder of a topic. Others are never deleted.
+pub fn is_of_topic(name: &str) -> bool {
+    match name.split_once('/') {
+        Some((ENDINGS, name)) => {
+            parse_ending(name.strip_suffix(UNFINISHED).unwrap_or(name)).is_some()
+        }
+        Some((_, name)) => Object::parse(name).is_some(),
+        None => false,
+    }
+}
+
+/// An empty object: the owner has found its backup complete. An idle cluster takes no restore points, so only this
+/// tells it from one that has stopped its uploads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Check {
+    pub time: TimestampMs,
+    /// `remote.copy.interval.ms`.
+    pub interval_ms: i64,
+}
+
+impl Check {
+    pub fn parse(name: &str) -> Option<Self> {
+        let (time, interval_ms) = name.split_once('-')?;
+        Some(Self {
+            time: time.parse().ok()?,
+            interval_ms: interval_ms.parse().ok()?,
+        })
+    }
+
+    pub fn path(self) -> String {
+        format!("{CHECKS}/{}-{}", self.time, self.interval_ms)
+    }
 }

@@ -40,8 +40,6 @@ pub struct Saved {
 pub struct Behind {
     /// The time before which it has all records; 0 if that is unknown.
     pub complete_ms: TimestampMs,
-    /// The commits below this offset were before the moment.
-    pub commits_to: Offset,
 }
 
 /// An object with whole batches.
@@ -55,11 +53,6 @@ pub struct TailPart {
 }
 
 impl Saved {
-    /// A commit marker at or above this offset was written after the moment.
-    pub fn commits_to(&self) -> Offset {
-        self.behind.map_or(self.end, |it| it.commits_to)
-    }
-
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
         self.write(&mut WireWriter::new(&mut bytes));
@@ -70,12 +63,13 @@ impl Saved {
         Self::read(&mut WireReader::new(bytes))
     }
 
-    fn write(&self, w: &mut WireWriter<'_>) {
+    pub(super) fn write(&self, w: &mut WireWriter<'_>) {
         w.i64(self.start);
         w.i64(self.end);
         w.option(self.behind, |w, behind| {
             w.i64(behind.complete_ms);
-            w.i64(behind.commits_to);
+            // Release 0.5 aborts the commits from this offset on.
+            w.i64(self.end);
         });
         w.list(&self.tail, |w, part| {
             part.name.write(w);
@@ -90,15 +84,13 @@ impl Saved {
         });
     }
 
-    fn read(r: &mut WireReader<'_>) -> Result<Self, DecodeError> {
+    pub(super) fn read(r: &mut WireReader<'_>) -> Result<Self, DecodeError> {
         let saved = Self {
             start: r.i64()?,
             end: r.i64()?,
             behind: r.option(|r| {
-                Ok(Behind {
-                    complete_ms: r.i64()?,
-                    commits_to: r.i64()?,
-                })
+                let (complete_ms, _commits_to) = (r.i64()?, r.i64()?);
+                Ok(Behind { complete_ms })
             })?,
             tail: r.list(14, |r| {
                 Ok(TailPart {

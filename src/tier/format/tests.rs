@@ -32,7 +32,6 @@ pub fn manifest(offsets: &[i64]) -> Manifest {
             ..Entry::default()
         });
     }
-    manifest.commits_to = manifest.end;
     manifest
 }
 
@@ -167,10 +166,7 @@ fn the_encoding_of_restore_points_stays() {
     let saved = Saved {
         start: 1,
         end: 9,
-        behind: Some(Behind {
-            complete_ms: 3,
-            commits_to: 9,
-        }),
+        behind: Some(Behind { complete_ms: 3 }),
         tail: vec![TailPart {
             name: name(1),
             start: 4,

@@ -297,7 +297,6 @@ impl Assembly {
                     );
                     let behind = problem.as_ref().map(|_| Behind {
                         complete_ms: earlier_ms,
-                        commits_to: saved.end,
                     });
                     Saved {
                         behind,
@@ -309,23 +308,12 @@ impl Assembly {
                     let manifest = own.uploads().and_then(|it| it.manifest.as_ref());
                     let start = manifest.map_or(0, |it| it.start).max(own.deleted_before);
                     let end = self.manifest_end(*folder).max(start);
-                    // A new leader may write later commits below the cut. So the cut counts only if the previous
-                    // restore point does not know all commits, or if a link has copied further ones.
-                    let was_mirror = previous
-                        .is_some_and(|it| it.image.active_mirror(&member.name.topic).is_some());
-                    let cut = member.cut.filter(|_| earlier_ms == 0 || was_mirror);
-                    let known = [
-                        cut.map(|(_, end)| end),
-                        earlier.map(|(_, it)| it.commits_to()),
-                    ];
-                    let behind = Behind {
-                        complete_ms: earlier_ms,
-                        commits_to: known.into_iter().flatten().fold(end, Offset::max),
-                    };
                     Saved {
                         start,
                         end,
-                        behind: Some(behind),
+                        behind: Some(Behind {
+                            complete_ms: earlier_ms,
+                        }),
                         ..Saved::default()
                     }
                 }

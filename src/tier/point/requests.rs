@@ -241,6 +241,8 @@ impl Tier {
     /// It deletes before it writes, because the bucket may be full. One restore point exists at every moment.
     /// Counts the `deleted` ones.
     async fn purge(self: &Arc<Self>, deleted: &mut i64) -> Result<Outcome, StoreError> {
+        self.keep_offsets_of_left_out_topics().await?;
+        let purged = self.give_up_deleted_topics().await?;
         *deleted += self.delete_earlier_points().await?;
         self.sweep(false, false).await?;
         if !is_complete(&self.take_point(true).await) {
@@ -252,9 +254,11 @@ impl Tier {
         *deleted += self.delete_earlier_points().await?;
         self.empty_deleted_topics(true).await?;
         self.sweep(true, false).await?;
-        let outcome = self.take_point(true).await;
+        let mut outcome = self.take_point(true).await;
         self.delete_earlier_points().await?;
         self.sweep(false, false).await?;
+        self.look_after_purge(&purged, &mut outcome).await?;
+        outcome.problems.truncate(MAX_PROBLEMS);
         Ok(outcome)
     }
 
@@ -333,14 +337,11 @@ impl Tier {
         self.read_catalog()
             .await
             .map_err(|error| error.to_string())?;
-        let wish = Wish {
-            at,
-            ..Wish::default()
-        };
+        let wish = Wish::at(at, self.broker.record_time()).map_err(|error| error.with_advice())?;
         let tier = self.clone();
         let rate = Arc::new(move || tier.broker.config().bucket.fetch_rate);
         let verified = restore::verify(objects, wish, rate, on_progress).await;
-        let mut verified = verified.map_err(|error| error.to_string())?;
+        let mut verified = verified.map_err(|error| error.with_advice())?;
         verified.outcome.problems.truncate(MAX_PROBLEMS);
         if self.is_keeper() && at.is_none() && !verified.suspects.is_empty() {
             let suspect = BackupStepRequest {
@@ -357,11 +358,14 @@ impl Tier {
     /// last one that can: several may stop at once, and without a majority, nothing is committed.
     pub async fn before_stop(self: &Arc<Self>, patience: Duration) {
         let deadline = Instant::now() + patience;
-        if !self.has_bucket(&self.broker.metadata.image()) {
+        if self.is_temporary || !self.has_bucket(&self.broker.metadata.image()) {
             return;
         }
         let is_surveyed = self.uploader.catch_up().await;
-        let taken = timeout_at(deadline, self.take_last_point()).await;
+        let (taken, _) = tokio::join!(
+            timeout_at(deadline, self.take_last_point()),
+            timeout_at(deadline, self.finish_closings()),
+        );
         let why = match taken {
             Ok(Ok(outcome)) => match obstacle_of(&outcome) {
                 None if self.broker.peers.is_alone() => {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
@@ -14,7 +15,7 @@ use super::{STEP_TIMEOUT, nodes_of, request};
 use crate::Tier;
 use crate::changes::has_completed_restore;
 use crate::fetch::if_intact;
-use crate::format::names::{SnapshotKind, SnapshotName};
+use crate::format::names::{CHECKS, Check, SnapshotKind, SnapshotName};
 use crate::format::snapshot::Snapshot;
 use crate::store::StoreError;
 use klamm_base::config::protection::Protection;
@@ -39,6 +40,8 @@ const IDLE_POLL: Duration = Duration::from_millis(500);
 const REPORT_POLL: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(200)];
 /// A slow upload delays the restore point of the other partitions for the interval, and at least this time.
 const LEAST_PATIENCE: Duration = Duration::from_secs(60);
+/// The least time between two checks in the bucket. A backup is late only after a minute.
+const CHECK_SPACING: Duration = Duration::from_secs(30);
 const SCAN_TIMEOUT: Duration = Duration::from_secs(20);
 /// The most partitions that an outcome names.
 pub(super) const MAX_PROBLEMS: usize = 1000;
@@ -57,6 +60,8 @@ pub(super) struct Keeper {
     pub obstacle: Option<String>,
     /// About the bytes that the present cut still waits for.
     pub left_bytes: i64,
+    /// When it has written the last [`Check`].
+    checked: Option<Instant>,
 }
 
 pub(super) fn is_complete(outcome: &Outcome) -> bool {
@@ -139,7 +144,36 @@ impl Tier {
             warn!(why, "cannot take a complete restore point; retrying");
         }
         self.announce().await;
+        if let Err(error) = self.write_check().await {
+            debug!(%error, "cannot note in the bucket that the backup is complete");
+        }
         outcome
+    }
+
+    /// For `klamm backup verify --from-bucket`, which cannot ask the cluster whether its backup is late.
+    async fn write_check(&self) -> Result<(), StoreError> {
+        let (confirmed, checked) = {
+            let keeper = self.points.keeper.lock();
+            (keeper.confirmed, keeper.checked)
+        };
+        let is_due = checked.is_none_or(|at| at.elapsed() >= CHECK_SPACING);
+        let Some((_, time)) =
+            confirmed.filter(|_| is_due && self.broker.metadata.image().klamm_version() >= 4)
+        else {
+            return Ok(());
+        };
+        let check = Check {
+            time,
+            interval_ms: self.broker.config().bucket.copy_interval_ms,
+        };
+        self.put(check.path(), Bytes::new()).await?;
+        self.points.keeper.lock().checked = Some(Instant::now());
+        let listed = self.objects()?.list(CHECKS.into()).await?;
+        let earlier = listed
+            .iter()
+            .filter_map(|it| Check::parse(&it.name))
+            .filter(|it| *it != check);
+        self.delete(&Vec::from_iter(earlier.map(Check::path))).await
     }
 
     async fn try_point(self: &Arc<Self>, is_asked: bool) -> Result<Outcome, StoreError> {

@@ -198,26 +198,6 @@ fn a_partition_that_is_behind_keeps_the_time_of_its_last_complete_restore_point(
 }
 
 #[test]
-fn commits_below_a_cut_that_was_not_uploaded_do_not_count_as_earlier_ones() {
-    let cut = Cut::new();
-    let commits_to = |previous: Option<&Snapshot>| {
-        let partial = cut
-            .unreported(20, true, Some(0))
-            .finish(previous, Protection::of(&Settings::default()));
-        Vec::from_iter(
-            partial
-                .point
-                .unwrap()
-                .partitions
-                .values()
-                .map(Saved::commits_to),
-        )
-    };
-    assert_eq!(commits_to(Some(&cut.point(10, Some(0), None))), [0, 0]);
-    assert_eq!(commits_to(None), [9, 9], "nothing else says which are old");
-}
-
-#[test]
 fn a_partition_is_free_of_commits_only_if_no_record_of_the_coordinator_is_missing() {
     let batch = |offset: i64, state, topic: &str| {
         let partitions = [TopicPartition::new(topic, 0)].into();

@@ -70,13 +70,14 @@ impl Tier {
     pub(super) fn verdict(&self) -> Option<(i64, Verdict)> {
         let image = Arc::clone(&self.broker.metadata.image());
         let token = image.own_claim()?.token;
-        let (points, oldest) = self.with_catalog(|catalog| {
+        let (points, oldest, last) = self.with_catalog(|catalog| {
             let own = catalog.points().rev().take_while(|it| it.token == token);
             let newest = catalog.points().next_back();
             let complete = own.into_iter().find(|it| it.kind == SnapshotKind::Point);
             (
                 (newest, complete),
                 catalog.oldest_point(token, self.expiry()),
+                catalog.names().last().copied(),
             )
         })?;
         let keeper = &mut *self.points.keeper.lock();
@@ -107,6 +108,8 @@ impl Tier {
             is_current,
             oldest: oldest.map(|it| it.to_string()).unwrap_or_default(),
             obstacle: keeper.obstacle.clone(),
+            newest: last.map(|name| name.to_string()).unwrap_or_default(),
+            url: self.url.clone().unwrap_or_default(),
         };
         Some((confirmed.map_or(0, |(id, _)| id), verdict))
     }
@@ -145,7 +148,22 @@ impl Tier {
         if announced.oldest.0 != verdict.oldest {
             self.points.has_new_oldest.notify_one();
         }
+        if announced.verdict.newest != verdict.newest && self.url.as_ref() != Some(&verdict.url) {
+            self.doubts_bucket.notify_one();
+        }
         (announced.verdict, announced.received) = (verdict, Some(Instant::now()));
+    }
+
+    /// The newest snapshot of the controller's node, and its URL. `None` if that node is silent.
+    pub(crate) fn announced_snapshot(&self) -> Option<(SnapshotName, String)> {
+        let announced = self.points.announced.lock();
+        if announced.received?.elapsed() > VALID_FOR {
+            return None;
+        }
+        Some((
+            SnapshotName::parse(&announced.verdict.newest)?,
+            announced.verdict.url.clone(),
+        ))
     }
 
     /// `waiting_ms` is the age of the oldest record of these partitions that is not uploaded.

@@ -1,4 +1,4 @@
-//! What the bucket can bring back: its restore points, and the topics that only they have.
+//! What the bucket can bring back: its restore points, and the topics that the cluster no longer has.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -7,15 +7,26 @@ use super::RestoreError;
 use super::snapshots::{first_intact, read_catalog};
 use crate::catalog::Catalog;
 use crate::fetch::if_intact;
-use crate::format::names::{SnapshotKind, SnapshotName};
-use crate::store::Objects;
+use crate::format::names::{CHECKS, Check, SnapshotKind, SnapshotName, topic_folder};
+use crate::store::{Objects, StoreError};
 use klamm_base::coordinator_topics;
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::{MetadataImage, TopicImage};
 use klamm_protocol::backup::{DeletedTopic, ListBackupsResponse, ListedPoint};
 
-/// The most snapshots that are read for one list. The topics that were deleted last come first.
-const MAX_READS: usize = 200;
+/// A topic that was deleted, left out of a restore, or lost with the metadata.
+#[derive(Clone, Debug)]
+pub struct AbsentTopic {
+    pub id: TopicId,
+    pub name: String,
+    pub partitions: usize,
+    pub bytes: i64,
+    /// The time for `--at` that names it.
+    pub last_seen_ms: TimestampMs,
+    pub is_whole: bool,
+    /// The last snapshot that has it; `None` if the metadata describes it.
+    pub snapshot: Option<SnapshotName>,
+}
 
 /// `present` is the metadata of the running cluster.
 pub(super) async fn list(
@@ -30,11 +41,34 @@ pub(super) async fn list(
         is_complete: name.kind == SnapshotKind::Point && Some(name.token) == token,
         is_of_former_owner: Some(name.token) != token,
     });
+    let present = match present {
+        Some(image) => image,
+        None => Arc::new(
+            first_intact(objects, &catalog.up_to(None), &mut Vec::new())
+                .await?
+                .1
+                .image,
+        ),
+    };
+    let absent = absent_topics(objects, &catalog, &present).await?;
+    let deleted = absent.into_iter().map(|topic| DeletedTopic {
+        name: topic.name,
+        partitions: topic.partitions as i32,
+        bytes: topic.bytes,
+        last_seen_ms: topic.last_seen_ms,
+        is_whole: topic.is_whole,
+    });
     Ok(ListBackupsResponse {
         points: points.collect(),
-        deleted_topics: deleted_topics(objects, &catalog, present.as_deref()).await?,
+        deleted_topics: deleted.collect(),
         ..ListBackupsResponse::default()
     })
+}
+
+/// When the owner has last found its backup complete. `None` if it does not note that, like release 0.5.
+pub(super) async fn last_check(objects: &Objects) -> Result<Option<Check>, StoreError> {
+    let listed = objects.list(CHECKS.into()).await?;
+    Ok(listed.iter().filter_map(|it| Check::parse(&it.name)).max())
 }
 
 /// The last time for which a restore takes this snapshot.
@@ -44,48 +78,86 @@ pub(super) fn last_time(catalog: &Catalog, name: SnapshotName) -> TimestampMs {
     next.map_or(name.time, |it| (it.time - 1).max(name.time))
 }
 
-/// In the order of their names. Reads only the snapshots around each deletion.
-pub(super) async fn deleted_topics(
+/// In the order of their names and times.
+pub(super) async fn absent_topics(
     objects: &Objects,
     catalog: &Catalog,
-    present: Option<&MetadataImage>,
-) -> Result<Vec<DeletedTopic>, RestoreError> {
+    present: &MetadataImage,
+) -> Result<Vec<AbsentTopic>, StoreError> {
+    let described = present
+        .bucket()
+        .restorable_topics()
+        .map(|(id, topic)| AbsentTopic {
+            id,
+            name: topic.name.to_string(),
+            partitions: topic.partitions.len(),
+            bytes: topic.bytes(),
+            last_seen_ms: topic.deleted_ms,
+            is_whole: topic.is_whole(),
+            snapshot: None,
+        });
+    let mut all: Vec<AbsentTopic> = described.collect();
+    for topic in in_snapshots(objects, catalog, present).await? {
+        // The last snapshots of a former owner outlast the objects of a topic that has come back since.
+        let is_erased = topic.bytes > 0
+            && objects
+                .list_some(topic_folder(topic.id), 1)
+                .await?
+                .is_empty();
+        if !is_erased {
+            all.push(topic);
+        }
+    }
+    all.sort_unstable_by(|a, b| (&a.name, a.last_seen_ms).cmp(&(&b.name, b.last_seen_ms)));
+    Ok(all)
+}
+
+/// The absent topics that the metadata does not describe. Reads only the snapshots around each deletion, and the last
+/// one of each owner.
+async fn in_snapshots(
+    objects: &Objects,
+    catalog: &Catalog,
+    present: &MetadataImage,
+) -> Result<Vec<AbsentTopic>, StoreError> {
     let names = catalog.up_to(None);
-    let (_, newest) = first_intact(objects, &names, &mut Vec::new()).await?;
-    let present = present.unwrap_or(&newest.image);
+    let is_described = |id: TopicId| present.bucket().restorable_topic(id).is_some();
     // The topics that are looked for, by the index of the next snapshot that may have them.
     let mut wanted: BTreeMap<usize, Vec<TopicId>> = BTreeMap::new();
-    for (id, time) in present.bucket().deleted_topics() {
-        let first = names.iter().position(|it| time == 0 || it.time <= time);
-        first
-            .into_iter()
-            .for_each(|at| wanted.entry(at).or_default().push(id));
+    for (id, time) in present
+        .bucket()
+        .deleted_topics()
+        .filter(|(id, _)| !is_described(*id))
+    {
+        if let Some(index) = names.iter().position(|it| time == 0 || it.time <= time) {
+            wanted.entry(index).or_default().push(id);
+        }
     }
-    let is_last_of_history = |at: &usize| {
-        *at == 0 || names[at - 1].token != names[*at].token || catalog.is_held(names[*at])
+    let is_last_of_history = |index: &usize| {
+        *index == 0
+            || names[index - 1].token != names[*index].token
+            || catalog.is_held(names[*index])
     };
-    for at in (0..names.len()).filter(is_last_of_history) {
-        wanted.entry(at).or_default();
+    for index in (0..names.len()).filter(is_last_of_history) {
+        wanted.entry(index).or_default();
     }
-    let mut found: HashMap<TopicId, DeletedTopic> = HashMap::new();
-    for _ in 0..MAX_READS {
-        let Some((at, ids)) = wanted.pop_first().filter(|(at, _)| *at < names.len()) else {
-            break;
-        };
-        let image = if_intact(objects.snapshot(names[at]).await)?.map(|it| it.image);
+    let mut found: HashMap<TopicId, AbsentTopic> = HashMap::new();
+    while let Some((index, ids)) = wanted.pop_first().filter(|(index, _)| *index < names.len()) {
+        let image = if_intact(objects.snapshot(names[index]).await)?.map(|it| it.image);
         // A restore that was given up must not hide its original.
         let gone = image.iter().flat_map(|image| {
             let topics = image.topics().iter();
             topics.filter(|it| !image.is_being_restored(it.id))
         });
-        let gone = gone.filter(|it| {
-            present.topic_by_id(it.id).is_none() && coordinator_topics::content(&it.name).is_none()
+        let gone = gone.filter(|topic| {
+            present.topic_by_id(topic.id).is_none()
+                && !is_described(topic.id)
+                && coordinator_topics::content(&topic.name).is_none()
         });
         let is_wanted: HashSet<&TopicId> = ids.iter().collect();
-        for topic in gone.filter(|it| is_wanted.contains(&it.id) || is_last_of_history(&at)) {
+        for topic in gone.filter(|it| is_wanted.contains(&it.id) || is_last_of_history(&index)) {
             found
                 .entry(topic.id)
-                .or_insert_with(|| described(topic, last_time(catalog, names[at])));
+                .or_insert_with(|| in_snapshot(topic, catalog, names[index]));
         }
         // Otherwise, the topic is found, or did not exist yet.
         let was_deleted = |id: &&TopicId| {
@@ -95,22 +167,23 @@ pub(super) async fn deleted_topics(
         };
         let earlier: Vec<TopicId> = ids.iter().filter(was_deleted).copied().collect();
         if !earlier.is_empty() {
-            wanted.entry(at + 1).or_default().extend(earlier);
+            wanted.entry(index + 1).or_default().extend(earlier);
         }
     }
-    let mut found: Vec<DeletedTopic> = found.into_values().collect();
-    found.sort_unstable_by(|a, b| (&a.name, a.last_seen_ms).cmp(&(&b.name, b.last_seen_ms)));
-    Ok(found)
+    Ok(found.into_values().collect())
 }
 
-fn described(topic: &TopicImage, last_seen_ms: TimestampMs) -> DeletedTopic {
+fn in_snapshot(topic: &TopicImage, catalog: &Catalog, snapshot: SnapshotName) -> AbsentTopic {
     let manifests = topic
         .iter()
         .filter_map(|(_, it)| it.uploads()?.manifest.as_ref());
-    DeletedTopic {
+    AbsentTopic {
+        id: topic.id,
         name: topic.name.to_string(),
-        partitions: topic.iter().count() as i32,
+        partitions: topic.partitions.len(),
         bytes: manifests.map(|it| it.bytes).sum(),
-        last_seen_ms,
+        last_seen_ms: last_time(catalog, snapshot),
+        is_whole: false,
+        snapshot: Some(snapshot),
     }
 }

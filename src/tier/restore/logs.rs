@@ -18,6 +18,7 @@ use klamm_base::config::TopicConfig;
 use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
 use klamm_base::tasks::blocking;
 use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::batches::batches;
 use klamm_storage::producer_state::AppendOrigin;
 use klamm_storage::{
     FileCache, Log, LogManager, LogManagerConfig, LogSettings, boot_id_of_machine,
@@ -106,7 +107,7 @@ impl Logs {
         let writing: Vec<_> = plan
             .partitions
             .iter()
-            .map(|partition| self.write_one(objects, plan, partition, &ends, on_progress))
+            .map(|partition| self.write_one(objects, partition, &ends, on_progress))
             .collect();
         let results: Vec<(usize, Vec<String>)> = stream::iter(writing)
             .buffer_unordered(PARALLEL_PARTITIONS)
@@ -125,7 +126,6 @@ impl Logs {
     async fn write_one(
         self: &Arc<Self>,
         objects: &Objects,
-        plan: &Plan,
         planned: &PlannedPartition,
         ends: &Arc<Ends>,
         on_progress: &OnProgress,
@@ -154,18 +154,18 @@ impl Logs {
         ));
         let (mut pieces, mut skipped) = (planned.batches(objects, from), Vec::new());
         while let Some(piece) = pieces.next().await {
-            match piece {
+            let mut piece = piece?;
+            if piece.is_closing && planned.is_mirror {
                 // The real markers will arrive, and need their offsets.
-                Ok(piece) if piece.is_closing && planned.is_mirror => {}
-                Ok(piece) => {
-                    on_progress(Progress::Downloaded(piece.downloaded));
-                    writer = blocking(move || writer.append(&piece).map(|()| writer)).await?;
-                }
-                Err(RestoreError::Missing { object, .. }) if plan.wish.accepts_missing => {
-                    skipped.push(object)
-                }
-                Err(error) => return Err(error),
+                let own = batches(&piece.records).map_while(Result::ok);
+                let own = own.take_while(|batch| batch.header.base_offset < planned.end);
+                piece
+                    .records
+                    .truncate(own.map(|batch| batch.bytes().len()).sum());
             }
+            skipped.extend(piece.skipped.take());
+            on_progress(Progress::Downloaded(piece.downloaded));
+            writer = blocking(move || writer.append(&piece).map(|()| writer)).await?;
         }
         let (logs, ends) = (self.clone(), ends.clone());
         let (start, end, leader_epoch) = (planned.start, planned.end, planned.leader_epoch);

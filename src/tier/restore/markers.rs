@@ -8,13 +8,12 @@ use bytes::Bytes;
 use crate::format::manifest::Unmarked;
 use klamm_base::ids::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::builder::filler;
 use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 use klamm_storage::transaction_index::AbortedTxn;
 use klamm_storage::transaction_marker::marker_of;
 
 pub struct Markers {
-    /// Commits at or above this offset become aborts.
-    aborts_from: Offset,
     /// The transactions that the bucket lists as having no marker before the end.
     listed: BTreeMap<ProducerId, Unmarked>,
     /// Those without a marker in the records so far. A manifest that was made again lists none.
@@ -31,9 +30,8 @@ pub fn placed(batch: &[u8], offset: Offset, leader_epoch: LeaderEpoch) -> Vec<u8
 }
 
 impl Markers {
-    pub fn new(aborts_from: Option<Offset>, listed: BTreeMap<ProducerId, Unmarked>) -> Self {
+    pub fn new(listed: BTreeMap<ProducerId, Unmarked>) -> Self {
         Self {
-            aborts_from: aborts_from.unwrap_or(Offset::MAX),
             listed,
             open: BTreeMap::new(),
             coordinator_epochs: HashMap::new(),
@@ -47,8 +45,7 @@ impl Markers {
         offsets: Range<Offset>,
         aborted: Option<&[AbortedTxn]>,
     ) -> Bytes {
-        // The bytes before `kept` are in `changed`, if a marker has been replaced.
-        let (mut changed, mut kept) = (Vec::new(), 0..0);
+        let mut kept = 0..0;
         for batch in batches(part).map_while(Result::ok) {
             let (header, after) = (batch.header, kept.end + batch.bytes().len());
             if header.base_offset >= offsets.end {
@@ -61,18 +58,6 @@ impl Markers {
                 self.open.remove(&id);
                 self.coordinator_epochs
                     .insert(id, found.marker.coordinator_epoch);
-                if found.marker.result == TransactionResult::Commit
-                    && header.base_offset >= self.aborts_from
-                {
-                    let abort = EndTransactionMarker {
-                        result: TransactionResult::Abort,
-                        ..found.marker
-                    };
-                    let abort = abort.batch(found.timestamp, id, header.producer_epoch);
-                    changed.extend_from_slice(&part[kept.clone()]);
-                    changed.extend(placed(&abort, header.base_offset, header.leader_epoch));
-                    kept.start = after;
-                }
             } else if header.is_control() {
                 self.open.remove(&id);
             } else if header.is_transactional() && header.record_count > 0 {
@@ -87,11 +72,25 @@ impl Markers {
             }
             kept.end = after;
         }
-        if changed.is_empty() {
-            return part.slice(kept);
+        part.slice(kept)
+    }
+
+    /// Batches for offsets whose records are lost. They end the open transactions, because their markers may be
+    /// lost, too.
+    pub fn fill(
+        &mut self,
+        offsets: Range<Offset>,
+        leader_epoch: LeaderEpoch,
+        now: TimestampMs,
+    ) -> Vec<u8> {
+        let mut all = self.end_open(offsets.clone(), leader_epoch, now);
+        let mut next = offsets.start + all.len() as Offset;
+        while next < offsets.end {
+            let count = i32::try_from(offsets.end - next).unwrap_or(i32::MAX);
+            all.push(placed(&filler(next, count), next, leader_epoch));
+            next += Offset::from(count);
         }
-        changed.extend_from_slice(&part[kept]);
-        changed.into()
+        all.concat()
     }
 
     /// The markers that the records lack, at the offsets from `end` on. No coordinator will write them.
@@ -102,22 +101,33 @@ impl Markers {
         now: TimestampMs,
     ) -> Vec<Vec<u8>> {
         self.open.append(&mut self.listed);
-        let markers = self.open.iter().zip(end..).map(|((id, txn), offset)| {
-            let result = if txn.is_aborted || offset >= self.aborts_from {
+        self.end_open(end..Offset::MAX, leader_epoch, now)
+    }
+
+    /// One marker for each open transaction, as far as the offsets suffice.
+    fn end_open(
+        &mut self,
+        offsets: Range<Offset>,
+        leader_epoch: LeaderEpoch,
+        now: TimestampMs,
+    ) -> Vec<Vec<u8>> {
+        let markers = offsets.map_while(|offset| {
+            let (id, txn) = self.open.pop_first()?;
+            let result = if txn.is_aborted {
                 TransactionResult::Abort
             } else {
                 TransactionResult::Commit
             };
-            let coordinator_epoch = self.coordinator_epochs.get(id).copied().unwrap_or(0);
+            let coordinator_epoch = self.coordinator_epochs.get(&id).copied().unwrap_or(0);
             let marker = EndTransactionMarker {
                 result,
                 coordinator_epoch,
             };
-            placed(
-                &marker.batch(now, *id, txn.producer_epoch),
+            Some(placed(
+                &marker.batch(now, id, txn.producer_epoch),
                 offset,
                 leader_epoch,
-            )
+            ))
         });
         markers.collect()
     }

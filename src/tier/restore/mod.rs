@@ -1,12 +1,15 @@
-//! Makes the data directory of a single node from a bucket, as a new cluster.
+//! Reads the backup: makes the data directory of a new cluster from it, or plans the restore of a [topic].
 //!
-//! It takes a restore point, and the later uploads that [tear no transaction](choice). Compacted topics are
-//! downloaded, and so are records whose transactions it must abort. Other logs begin empty after their uploads.
+//! A restore takes one restore point, or all uploads up to a time, and never a mixture of both ([basis]). Compacted
+//! topics and tails are downloaded. Other logs begin empty after their uploads.
 //!
 //! Invariants: it only reads the bucket, and the node does not start before the directory is complete.
 
-mod choice;
+mod basis;
 mod contents;
+mod erasure;
+mod groups;
+mod later;
 mod logs;
 mod markers;
 mod offsets;
@@ -17,6 +20,7 @@ mod resume;
 mod snapshots;
 #[cfg(test)]
 mod tests;
+mod topic;
 mod verify;
 mod wish;
 
@@ -24,18 +28,22 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 
+pub use self::basis::Basis;
+pub use self::groups::GroupLogs;
+pub(crate) use self::groups::{NEVER_DELETED, left_out_endings};
+pub use self::later::ReturningAccess;
 use self::logs::Logs;
-pub use self::offsets::GroupPosition;
-use self::offsets::{Ends, GroupProgress};
 pub use self::partition::PlannedPartition;
 pub use self::pieces::Piece;
 pub use self::plan::Plan;
 use self::resume::Attempt;
+pub use self::topic::{Found, Origin, TopicPlan};
 pub use self::verify::{Rate, Verified};
 pub use self::wish::Wish;
+pub(crate) use self::wish::check_room;
+use crate::format::names::Check;
 use crate::store::{Objects, StoreError};
 use klamm_base::config::protection;
 use klamm_base::disk::Disk;
@@ -60,6 +68,16 @@ pub enum RestoreError {
     },
     #[error("{0}")]
     Failed(String),
+}
+
+impl RestoreError {
+    /// For a response, which has only one text.
+    pub(crate) fn with_advice(&self) -> String {
+        match self {
+            Self::Refused { problem, advice } => format!("{problem}; {advice}"),
+            error => error.to_string(),
+        }
+    }
 }
 
 impl From<RecoveryError> for RestoreError {
@@ -94,6 +112,8 @@ pub struct Target {
     pub dir: Arc<Path>,
     pub node_id: BrokerId,
     pub now: TimestampMs,
+    /// `log.dir.min.free.bytes`.
+    pub min_free_bytes: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -117,6 +137,26 @@ fn earlier_attempt(disk: &dyn Disk, dir: &Path) -> Option<Attempt> {
     Attempt::parse(str::from_utf8(&text.ok()?).ok()?)
 }
 
+/// Fails unless the downloads fit on the disk. The directory need not exist.
+pub fn check_space(target: &Target, plan: &Plan) -> Result<(), RestoreError> {
+    let dir = std::path::absolute(&target.dir).unwrap_or_else(|_| target.dir.to_path_buf());
+    let Some(space) = dir.ancestors().find_map(|dir| target.disk.space(dir).ok()) else {
+        return Ok(());
+    };
+    let bytes = plan
+        .partitions
+        .iter()
+        .map(PlannedPartition::download_bytes)
+        .sum();
+    let room = klamm_storage::background_room(space, target.min_free_bytes);
+    check_room(
+        bytes,
+        1,
+        &[room],
+        "choose a larger disk with --data, or fewer topics with --topics",
+    )
+}
+
 /// Opens the logs, with what an earlier attempt has written of the same plan.
 fn begin(target: Target, plan: &Plan) -> Result<Logs, RestoreError> {
     let (disk, dir) = (target.disk.clone(), target.dir.clone());
@@ -124,6 +164,9 @@ fn begin(target: Target, plan: &Plan) -> Result<Logs, RestoreError> {
         earlier_attempt(&*disk, &dir).unwrap_or_default(),
         Attempt::of(plan),
     );
+    if earlier.fingerprints.is_empty() {
+        check_space(&target, plan)?;
+    }
     founding::begin(&*disk, &dir)?;
     let logs = Logs::open(target, |name| {
         let planned = attempt.fingerprints.get(name);
@@ -160,10 +203,10 @@ pub fn write(
         let logs = Arc::new(blocking(move || begin(own, &planned)).await?);
         let (lowered_offsets, skipped) = logs.write_all(&objects, &plan, &on_progress).await?;
         let finishing = move || {
-            let directory = logs.close(plan.snapshot.image.next_broker_epoch())?;
+            let directory = logs.close(plan.basis.snapshot.image.next_broker_epoch())?;
             drop(logs);
-            if plan.snapshot.protection.is_secured() {
-                let text = plan.snapshot.protection.to_text();
+            if plan.protection().is_secured() {
+                let text = plan.protection().to_text();
                 write_file(&*target.disk, &target.dir, protection::FILE_NAME, &text)?;
             }
             let epochs = plan
@@ -216,33 +259,16 @@ pub fn verify(
     })
 }
 
-impl Plan {
-    /// The positions of all groups in a topic. None is above the end of its partition.
-    pub async fn group_positions(
-        &self,
-        objects: &Objects,
-        topic: &str,
-    ) -> Result<Vec<GroupPosition>, RestoreError> {
-        let ends = Ends::of(&self.partitions);
-        let Some(topic) = self.snapshot.image.topic(topic) else {
-            return Ok(Vec::new());
-        };
-        let mut all = Vec::new();
-        for planned in &self.partitions {
-            let Some(mut progress) = GroupProgress::of(&planned.name.topic) else {
-                continue;
-            };
-            let mut pieces = planned.batches(objects, 0);
-            while let Some(piece) = pieces.next().await.transpose()? {
-                progress = blocking(move || {
-                    progress.add(&piece.records);
-                    progress
-                })
-                .await;
-            }
-            let replaced = self.snapshot.image.links().replaced_by(topic.id);
-            all.extend(progress.positions(topic, replaced, &ends));
-        }
-        Ok(all)
-    }
+/// When the owner has last found its backup complete. `None` if it does not note that, like release 0.5.
+pub fn last_check(objects: Objects) -> BoxFuture<'static, Result<Option<Check>, RestoreError>> {
+    Box::pin(async move { Ok(contents::last_check(&objects).await?) })
+}
+
+/// The topics that the bucket has, and `present` has not.
+pub(crate) async fn absent_topics(
+    objects: &Objects,
+    present: &MetadataImage,
+) -> Result<Vec<contents::AbsentTopic>, RestoreError> {
+    let catalog = snapshots::read_catalog(objects).await?;
+    Ok(contents::absent_topics(objects, &catalog, present).await?)
 }

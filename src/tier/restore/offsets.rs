@@ -9,11 +9,12 @@ use bytes::Bytes;
 use super::partition::PlannedPartition;
 use crate::format::names::Folder;
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE};
-use klamm_base::ids::{NO_LEADER_EPOCH, Offset, ProducerId, TimestampMs};
-use klamm_base::metadata::TopicImage;
+use klamm_base::ids::{NO_LEADER_EPOCH, Offset, ProducerId, TimestampMs, TopicId};
+use klamm_base::metadata::MetadataImage;
 use klamm_coordinator::group::offsets::same_topic;
 use klamm_coordinator::group::record::Record;
 use klamm_coordinator::group::record::offset::{OffsetCommitKey, OffsetCommitValue};
+use klamm_coordinator::positions::GroupPosition;
 use klamm_coordinator::shard::{Position, Shard};
 use klamm_coordinator::share_state::shard::ShareShard;
 use klamm_protocol::record::batches::{Batch, batches};
@@ -124,15 +125,6 @@ impl GroupOffsets {
     }
 }
 
-/// Where a group continues in a partition.
-pub struct GroupPosition {
-    pub group: String,
-    pub is_share: bool,
-    pub partition: i32,
-    pub offset: Offset,
-    pub metadata: String,
-}
-
 /// In one partition of a coordinator's topic.
 pub enum GroupProgress {
     Offsets(GroupOffsets),
@@ -171,45 +163,35 @@ impl GroupProgress {
         }
     }
 
-    pub fn positions(
-        self,
-        topic: &TopicImage,
-        replaced: &[klamm_base::ids::TopicId],
-        ends: &Ends,
-    ) -> Vec<GroupPosition> {
-        let position =
-            |group: &str, is_share: bool, partition: i32, offset: Offset, metadata: &str| {
-                let folder = Folder {
-                    topic_id: topic.id,
-                    partition,
-                };
-                Some(GroupPosition {
-                    group: group.into(),
-                    is_share,
-                    partition,
-                    offset: offset.min(*ends.by_id.get(&folder)?),
-                    metadata: metadata.into(),
-                })
+    /// In the topics of `image`, which is from the same restore point.
+    pub fn positions(self, image: &MetadataImage) -> Vec<(TopicId, GroupPosition)> {
+        let offsets = match self {
+            Self::Offsets(offsets) => offsets,
+            Self::Shares(shard) => {
+                let starts = shard.start_offsets();
+                return starts
+                    .map(|(key, offset)| (key.topic_id, key.position(offset)))
+                    .collect();
+            }
+        };
+        let positions = offsets.finish().filter_map(|(key, value)| {
+            let topic = image.topic(&key.topic)?;
+            // The name may have belonged to an earlier topic.
+            let is_own = same_topic(value.topic_id, topic.id)
+                || image
+                    .links()
+                    .replaced_by(topic.id)
+                    .contains(&value.topic_id);
+            let position = GroupPosition {
+                group: key.group.to_string(),
+                is_share: false,
+                partition: key.partition,
+                offset: value.offset,
+                metadata: value.metadata.to_string(),
             };
-        match self {
-            Self::Offsets(offsets) => offsets
-                .finish()
-                // At the restore point, the name may have belonged to an earlier topic.
-                .filter(|(key, value)| {
-                    *key.topic == *topic.name
-                        && (same_topic(value.topic_id, topic.id)
-                            || replaced.contains(&value.topic_id))
-                })
-                .filter_map(|(key, it)| {
-                    position(&key.group, false, key.partition, it.offset, &it.metadata)
-                })
-                .collect(),
-            Self::Shares(shard) => shard
-                .start_offsets()
-                .filter(|(key, _)| key.topic_id == topic.id)
-                .filter_map(|(key, offset)| position(&key.group, true, key.partition, offset, ""))
-                .collect(),
-        }
+            is_own.then_some((topic.id, position))
+        });
+        positions.collect()
     }
 
     /// One batch for each change.

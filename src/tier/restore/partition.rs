@@ -1,51 +1,55 @@
-//! Finds the manifests of one partition for a restore, and checks that their objects exist.
+//! Finds the manifest of one partition for a restore, and checks that its objects exist.
 
+use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::choice::{Choice, TopicKind, choose};
 use super::wish::Wish;
 use crate::fetch::{Tree, if_intact};
-use crate::format::manifest::Manifest;
+use crate::format::manifest::{Manifest, Unmarked};
 use crate::format::names::{Folder, Kind, Object};
-use crate::format::point::{Behind, Saved, TailPart};
-use crate::format::snapshot::Snapshot;
+use crate::format::point::{Saved, TailPart};
 use crate::listing::Listing;
 use crate::store::{Objects, StoreError};
 use crate::upload::HOLD_MS;
-use klamm_base::ids::{
-    LeaderEpoch, Offset, ProducerEpoch, ProducerId, TimestampMs, TopicPartition,
-};
+use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition};
+use klamm_base::metadata::PartitionChange;
 use klamm_base::metadata::uploads::{Hold, ManifestSummary, UploadName, Uploads};
-use klamm_base::metadata::{PartitionChange, PartitionRegistration};
+use klamm_base::own_topics::{self, SCHEMAS};
 
 /// The most manifests of a partition that are tried.
 const MAX_ATTEMPTS: usize = 16;
 
-/// Its records are those of `manifest`, then `tail`, then `later`. The manifests are flat.
+/// Its records are those of `manifest`, and then those of `tail`.
 pub struct PlannedPartition {
     pub name: TopicPartition,
     pub folder: Folder,
     /// Whether its topic had uploads switched on.
     pub is_uploaded: bool,
-    /// It becomes the committed one. `None` if there is none.
-    pub manifest: Option<(UploadName, Manifest)>,
+    /// Of the manifest, which becomes the committed one. `None` if there is none.
+    pub summary: Option<ManifestSummary>,
+    /// It is flat. A temporary copy reads it only if it downloads the partition.
+    pub(super) manifest: Option<Manifest>,
+    /// A missing manifest, and the offsets that no earlier one has.
+    pub(super) lost: Option<(Object, Range<Offset>)>,
     pub(super) tail: Vec<TailPart>,
-    /// A newer manifest, from the end of the restore point on.
-    pub(super) later: Option<(UploadName, Manifest)>,
     /// The transactions that were open at the end of `tail`.
-    pub(super) open: Vec<(ProducerId, ProducerEpoch)>,
-    /// Commits at or above this offset were after the restore point.
-    pub aborts_from: Option<Offset>,
+    pub(super) open: Vec<(ProducerId, Unmarked)>,
     /// The offsets that it will have.
     pub start: Offset,
     pub end: Offset,
     /// The end of the newest uploads, which the restore may leave out.
-    pub uploaded_end: Offset,
+    uploaded_end: Offset,
     /// All records that were acknowledged before this time are restored; 0 if that is unknown.
     pub complete_ms: TimestampMs,
     /// Objects that should be there. Without [`Wish::accepts_missing`], they prevent the restore.
     pub missing: Vec<String>,
+    pub(super) accepts_missing: bool,
+    /// Where the first upload with a missing object begins.
+    first_gap: Option<Offset>,
+    /// An object with records that are older than the manifest, and no part of it.
+    pub(super) leftover: Option<Object>,
     /// Where the restore of its topic ends, if that was not complete at the restore point.
     pub restore_end: Option<Offset>,
     /// A link or the restore of its topic appends the next records.
@@ -60,164 +64,246 @@ pub struct PlannedPartition {
 pub(super) struct Asked<'a> {
     pub name: TopicPartition,
     pub folder: Folder,
-    pub registration: &'a PartitionRegistration,
-    pub kind: TopicKind,
+    pub is_uploaded: bool,
+    pub is_mirror: bool,
     /// See [`PlannedPartition::restore_end`].
     pub restore_end: Option<Offset>,
-    pub is_uploaded: bool,
+    pub uploads: Option<Arc<Uploads>>,
+    pub deleted_before: Offset,
+    pub leader_epoch: LeaderEpoch,
+    pub base: Option<Base>,
+    /// The newest manifest replaces `base`, unless it has fewer records.
+    pub takes_all: bool,
+    /// The manifests of other clusters do not count.
+    pub cluster_id: Option<&'a str>,
+    /// The time before which all records were uploaded, for a partition without `base`.
+    pub snapshot_complete_ms: TimestampMs,
+    pub time: TimestampMs,
     pub wish: &'a Wish,
-    pub snapshot: &'a Snapshot,
-    pub snapshot_ms: TimestampMs,
-    pub point: Option<&'a Snapshot>,
+}
+
+/// The partition in a restore point, or at the deletion of its topic.
+pub(super) struct Base {
+    pub saved: Saved,
+    pub uploads: Option<Arc<Uploads>>,
+    pub complete_ms: TimestampMs,
+    /// The producers whose open transactions were committed afterwards. The others are aborted.
+    pub committed: Vec<ProducerId>,
 }
 
 type Named = (UploadName, Manifest);
 
-/// The partition in the restore point.
-struct Base {
-    saved: Saved,
-    uploads: Option<Arc<Uploads>>,
-    time: TimestampMs,
+impl Base {
+    fn sequence(&self) -> i64 {
+        self.uploads.as_ref().map_or(0, |uploads| uploads.sequence)
+    }
+
+    /// `None` unless it has restored records.
+    fn summary(&self) -> Option<&ManifestSummary> {
+        let summary = self.uploads.as_ref()?.manifest.as_ref();
+        summary.filter(|summary| self.saved.start < summary.end)
+    }
 }
 
 impl Asked<'_> {
-    /// `None` without a restore point, and if the uploads were off then.
-    fn base(&self) -> Option<Base> {
-        let (snapshot, folder) = (self.point.filter(|_| self.is_uploaded)?, self.folder);
-        let point = snapshot.point.as_ref()?;
-        let topic = snapshot.image.topic_by_id(folder.topic_id);
-        let registration = topic.and_then(|it| it.partition(folder.partition));
-        let mut saved = match registration {
-            Some(_) => point.partitions.get(&folder)?.clone(),
-            None => Saved::default(),
-        };
-        if let Some(end) = self.restore_end {
-            if saved.end == 0 {
-                saved.start = self.registration.deleted_before;
-                saved.end = saved.start;
-            }
-            // The restored transactions were committed long before they were copied.
-            saved.behind = Some(Behind {
-                complete_ms: saved.behind.map_or(point.time, |it| it.complete_ms),
-                commits_to: saved.commits_to().max(end),
-            });
-        }
-        Some(Base {
-            saved,
-            uploads: registration.and_then(|it| it.uploads().cloned()),
-            time: point.time,
-        })
+    fn is_of_cluster(&self, manifest: &Manifest) -> bool {
+        let ids = self.cluster_id.zip(manifest.origin.as_ref());
+        ids.is_none_or(|(own, origin)| *own == *origin.cluster_id)
     }
 
     /// Whether a manifest is of the cluster of the snapshot, and not after the wished time.
     fn admits(&self, manifest: &Manifest) -> bool {
-        let cluster_id = self.snapshot.image.cluster().map(|it| &it.cluster_id);
-        let at = self.wish.at.filter(|_| !self.wish.is_latest);
-        manifest.origin.as_ref().is_none_or(|origin| {
-            Some(&origin.cluster_id) == cluster_id && at.is_none_or(|at| origin.written_ms <= at)
-        })
+        let times = self.wish.at.zip(manifest.origin.as_ref());
+        self.is_of_cluster(manifest) && times.is_none_or(|(at, origin)| origin.written_ms <= at)
     }
 
     pub async fn plan(self, objects: &Objects) -> Result<PlannedPartition, StoreError> {
-        let planned = self.plan_once(objects).await?;
-        if planned.missing.is_empty() {
-            return Ok(planned);
+        // Coordinators read only their disks.
+        let stays_in_bucket =
+            self.wish.is_temporary && !own_topics::is_own(&self.name.topic, SCHEMAS);
+        let mut planned = match &self.base {
+            Some(base) if stays_in_bucket && !self.takes_all => {
+                let mut planned = self.unread();
+                planned.take_base(base);
+                planned.summary = base.summary().cloned();
+                planned
+            }
+            _ => self.plan_once(objects).await?,
+        };
+        if !planned.missing.is_empty() {
+            // A running cluster may replace a manifest between the listing and the read.
+            planned = self.plan_once(objects).await?;
         }
-        // A running cluster may replace a manifest between the listing and the read.
-        self.plan_once(objects).await
+        if let Some(summary) = &mut planned.summary {
+            summary.is_compacted &= !stays_in_bucket;
+        }
+        planned.is_mirror |= self.restore_end.is_some_and(|end| planned.end < end);
+        assert!(
+            planned.start <= planned.end,
+            "{} begins after its end",
+            planned.name
+        );
+        Ok(planned)
+    }
+
+    /// The newest uploads that the metadata or `base` names.
+    fn known(&self) -> Uploads {
+        let known = [
+            self.uploads.as_ref(),
+            self.base.as_ref().and_then(|base| base.uploads.as_ref()),
+        ];
+        let known = known
+            .into_iter()
+            .flatten()
+            .max_by_key(|uploads| uploads.sequence);
+        known
+            .map(|uploads| Uploads::clone(uploads))
+            .unwrap_or_default()
+    }
+
+    /// The plan before any request to the store.
+    fn unread(&self) -> PlannedPartition {
+        let known = self.known();
+        let tail = self.base.iter().flat_map(|base| &base.saved.tail);
+        let names = tail
+            .map(|part| part.name)
+            .chain(known.manifest.as_ref().map(|it| it.name));
+        PlannedPartition {
+            name: self.name.clone(),
+            folder: self.folder,
+            is_uploaded: self.is_uploaded,
+            summary: None,
+            manifest: None,
+            lost: None,
+            tail: Vec::new(),
+            open: Vec::new(),
+            start: 0,
+            end: 0,
+            uploaded_end: 0,
+            complete_ms: self.base.as_ref().map_or(0, |base| base.complete_ms),
+            missing: Vec::new(),
+            accepts_missing: self.wish.accepts_missing,
+            first_gap: None,
+            leftover: None,
+            restore_end: self.restore_end,
+            is_mirror: self.is_mirror,
+            leader_epoch: names
+                .map(|name| name.leader_epoch)
+                .fold(self.leader_epoch, LeaderEpoch::max),
+            marker_time: self.time,
+            highest_sequence: known.sequence,
+        }
     }
 
     async fn plan_once(&self, objects: &Objects) -> Result<PlannedPartition, StoreError> {
         let listing = Listing::of(&objects.list(self.folder.to_string()).await?);
-        let base = self.base();
-        let own = self.registration.uploads();
-        let known = [own, base.as_ref().and_then(|it| it.uploads.as_ref())];
-        let known = known.into_iter().flatten().max_by_key(|it| it.sequence);
-        let known = known.map(|it| Uploads::clone(it)).unwrap_or_default();
-        let mut missing = Vec::new();
-        let stays = self.kind == TopicKind::Groups && base.is_some() && !self.wish.is_latest;
+        let (known, mut planned, mut missing) = (self.known(), self.unread(), Vec::new());
+        let epochs = listing.objects().map(|object| object.upload.leader_epoch);
+        planned.leader_epoch = epochs.fold(planned.leader_epoch, LeaderEpoch::max);
+        planned.highest_sequence = listing.highest_sequence().max(known.sequence);
+        let takes_all = self.takes_all || has_bug(Bug::LaterCommitsKept);
         let mut newest = None;
-        if !stays {
-            newest = self.newest(objects, &known, &listing, &mut missing).await?;
+        if takes_all || self.base.is_none() {
+            newest = self
+                .newest(objects, &known, &listing, takes_all, &mut missing)
+                .await?;
         }
-        let mut planned = PlannedPartition {
-            name: self.name.clone(),
-            folder: self.folder,
-            is_uploaded: self.is_uploaded,
-            manifest: None,
-            tail: Vec::new(),
-            later: None,
-            open: Vec::new(),
-            aborts_from: None,
-            start: 0,
-            end: 0,
-            uploaded_end: newest.as_ref().map_or(0, |(_, it)| it.end),
-            complete_ms: self.complete_ms(base.as_ref(), &known, newest.as_ref()),
-            missing: Vec::new(),
-            restore_end: self.restore_end,
-            is_mirror: self.kind == TopicKind::Mirror,
-            leader_epoch: listing
-                .objects()
-                .map(|it| it.upload.leader_epoch)
-                .fold(self.registration.leader_epoch, LeaderEpoch::max),
-            marker_time: self.snapshot_ms,
-            highest_sequence: listing.highest_sequence().max(known.sequence),
+        let is_replaced = |base: &&Base| {
+            let later = newest
+                .as_ref()
+                .filter(|(name, _)| name.sequence > base.sequence());
+            later.is_some_and(|(_, manifest)| manifest.end >= base.saved.end)
         };
-        let choice = base
-            .as_ref()
-            .map_or(Choice::Newest, |base| self.choice(base, newest.as_ref()));
-        match base.filter(|_| choice != Choice::Newest) {
-            None => planned.take_newest(newest, self.registration.deleted_before, &known),
+        match self.base.as_ref().filter(|base| !is_replaced(base)) {
             Some(base) => {
-                let summary = base.uploads.as_ref().and_then(|it| it.manifest.as_ref());
-                let summary =
-                    summary.filter(|it| choice != Choice::OnlyLater && base.saved.start < it.end);
-                planned.manifest = match (summary, &newest) {
-                    (Some(summary), Some(same)) if same.0 == summary.name => Some(same.clone()),
-                    (Some(summary), _) => self.read(objects, summary.name, &mut missing).await?,
-                    (None, _) => None,
-                };
-                planned.take_point(base.saved, choice, newest, self.kind);
+                planned.take_base(base);
+                if let Some(summary) = base.summary() {
+                    self.read_base(objects, summary, &listing, &mut planned, &mut missing)
+                        .await?;
+                }
+            }
+            None => {
+                if self.base.is_none() {
+                    planned.complete_ms = self.complete_ms(&known, newest.as_ref());
+                }
+                planned.take_newest(newest, self.deleted_before, &known);
             }
         }
-        planned.is_mirror |= self.restore_end.is_some_and(|end| planned.end < end);
-        missing.extend(planned.faults(&listing));
+        if !takes_all || self.wish.at.is_some() {
+            planned.uploaded_end = self.uploaded_end(objects, &listing, known.sequence).await?;
+        }
+        planned.compare(&listing, known.sequence, &mut missing);
         missing.dedup();
         planned.missing = missing.into_iter().map(|it| self.folder.path(it)).collect();
         Ok(planned)
     }
 
-    fn choice(&self, base: &Base, newest: Option<&Named>) -> Choice {
-        let sequence = base.uploads.as_ref().map_or(0, |it| it.sequence);
-        let later = newest.filter(|(name, _)| name.sequence > sequence);
-        match later {
-            Some((_, it)) if self.wish.is_latest && it.end >= base.saved.end => Choice::Newest,
-            _ => choose(self.kind, &base.saved, later.map(|(_, it)| it)),
+    /// If the manifest is missing, an earlier one still has most of its records.
+    async fn read_base(
+        &self,
+        objects: &Objects,
+        summary: &ManifestSummary,
+        listing: &Listing,
+        planned: &mut PlannedPartition,
+        missing: &mut Vec<Object>,
+    ) -> Result<(), StoreError> {
+        let mut found = self.read(objects, summary.name, missing).await?;
+        if found.is_none() {
+            let earlier = listing
+                .names(Kind::Manifest)
+                .filter(|name| name.sequence < summary.name.sequence);
+            for name in earlier.take(MAX_ATTEMPTS) {
+                let fits = |(_, it): &Named| {
+                    it.start <= planned.start && (planned.start + 1..=summary.end).contains(&it.end)
+                };
+                found = self
+                    .read(objects, name, &mut Vec::new())
+                    .await?
+                    .filter(fits);
+                if found.is_some() {
+                    break;
+                }
+            }
+            let start = found
+                .as_ref()
+                .map_or(planned.start, |(_, manifest)| manifest.end);
+            planned.lost = Some((
+                Object::new(summary.name, Kind::Manifest),
+                start..summary.end,
+            ));
         }
+        planned.set_manifest(found);
+        Ok(())
     }
 
-    fn complete_ms(
+    /// The end of the newest manifest after `sequence`; 0 without one.
+    async fn uploaded_end(
         &self,
-        base: Option<&Base>,
-        known: &Uploads,
-        newest: Option<&Named>,
-    ) -> TimestampMs {
-        if let Some(base) = base {
-            return base.saved.behind.map_or(base.time, |it| it.complete_ms);
-        }
-        // It may have had records that were waiting for their first upload.
-        let snapshot_ms = if self.point.is_some() {
-            0
-        } else {
-            self.snapshot.complete_ms
+        objects: &Objects,
+        listing: &Listing,
+        sequence: i64,
+    ) -> Result<Offset, StoreError> {
+        let Some(name) = listing
+            .names(Kind::Manifest)
+            .next()
+            .filter(|name| name.sequence > sequence)
+        else {
+            return Ok(0);
         };
+        let manifest = if_intact(objects.manifest(self.folder, name).await)?;
+        Ok(manifest
+            .filter(|it| self.is_of_cluster(it))
+            .map_or(0, |it| it.end))
+    }
+
+    fn complete_ms(&self, known: &Uploads, newest: Option<&Named>) -> TimestampMs {
         match (newest, &known.manifest) {
             (Some((name, manifest)), Some(it)) if name.sequence < it.name.sequence => {
                 manifest.complete_ms
             }
-            (Some((_, manifest)), _) => manifest.complete_ms.max(snapshot_ms),
+            (Some((_, manifest)), _) => manifest.complete_ms.max(self.snapshot_complete_ms),
             (None, Some(_)) => 0,
-            (None, None) => snapshot_ms,
+            (None, None) => self.snapshot_complete_ms,
         }
     }
 
@@ -240,6 +326,7 @@ impl Asked<'_> {
         objects: &Objects,
         known: &Uploads,
         listing: &Listing,
+        takes_all: bool,
         missing: &mut Vec<Object>,
     ) -> Result<Option<Named>, StoreError> {
         let committed = known.manifest.as_ref().map(|it| it.name);
@@ -250,7 +337,11 @@ impl Asked<'_> {
         let older = older
             .into_iter()
             .filter(|name| committed.is_some_and(|it| name.sequence < it.sequence));
-        let later = &later[self.count_unadmitted(objects, &later).await?..];
+        let later = if takes_all {
+            &later[self.count_unadmitted(objects, &later).await?..]
+        } else {
+            &[]
+        };
         let names: Vec<UploadName> = later
             .iter()
             .copied()
@@ -328,55 +419,68 @@ impl PlannedPartition {
             .map_or(lost_to..lost_to, |(_, it)| it.start..it.end);
         self.start = offsets.start.max(deleted_before);
         self.end = offsets.end.max(self.start);
-        self.manifest = newest;
+        self.set_manifest(newest);
     }
 
-    fn take_point(&mut self, saved: Saved, choice: Choice, newest: Option<Named>, kind: TopicKind) {
-        let commits_to = saved.commits_to();
-        (self.start, self.end) = (saved.start, saved.end);
-        (self.tail, self.open) = (saved.tail, saved.open);
-        let Some((name, mut later)) = newest.filter(|_| choice != Choice::Point) else {
-            return;
-        };
-        if kind != TopicKind::WithoutRetention || choice == Choice::OnlyLater {
-            self.start = self.start.max(later.start);
-        }
-        self.aborts_from = Some(commits_to).filter(|from| later.has_commit_from(*from));
-        let unmarked = later.unmarked.clone();
-        later.remove_before(saved.end);
-        (self.end, later.unmarked) = (later.end, unmarked);
-        self.later = Some((name, later));
+    fn take_base(&mut self, base: &Base) {
+        (self.start, self.end) = (base.saved.start, base.saved.end);
+        self.tail.clone_from(&base.saved.tail);
+        let open = base.saved.open.iter().map(|(id, producer_epoch)| {
+            let txn = Unmarked {
+                producer_epoch: *producer_epoch,
+                is_aborted: !base.committed.contains(id),
+            };
+            (*id, txn)
+        });
+        self.open = open.collect();
     }
 
-    /// The objects that are missing, or have the wrong size.
-    fn faults(&self, listing: &Listing) -> Vec<Object> {
-        let manifests = self.manifest.iter().chain(&self.later);
-        let entries = manifests
-            .flat_map(|(_, it)| &it.entries)
-            .filter(|it| it.end > self.start);
-        let mut faults = Vec::new();
-        for entry in entries {
+    fn set_manifest(&mut self, found: Option<Named>) {
+        self.summary = found
+            .as_ref()
+            .map(|(name, manifest)| manifest.summary(*name));
+        self.manifest = found.map(|(_, manifest)| manifest);
+    }
+
+    /// Adds the objects that are missing, or have the wrong size, and notes a leftover up to `sequence`.
+    fn compare(&mut self, listing: &Listing, sequence: i64, missing: &mut Vec<Object>) {
+        let entries = || self.manifest.iter().flat_map(|manifest| &manifest.entries);
+        for entry in entries().filter(|entry| entry.end > self.start) {
             match listing.fault(entry) {
-                Some((_, true)) => faults.extend(listing.missing(entry)),
-                fault => faults.extend(fault.map(|(object, _)| object)),
+                Some((_, true)) => missing.extend(listing.missing(entry)),
+                Some((object, false)) => missing.push(object),
+                None => continue,
+            }
+            self.first_gap.get_or_insert(entry.start);
+        }
+        for part in self.tail.iter().filter(|part| part.end > self.start) {
+            let object = Object::new(part.name, Kind::Tail);
+            if listing.size(object) != Some(part.bytes.into()) {
+                missing.push(object);
             }
         }
-        let tail = self.tail.iter().filter(|it| it.end > self.start);
-        let tail = tail.map(|part| (Object::new(part.name, Kind::Tail), u64::from(part.bytes)));
-        faults.extend(
-            tail.filter(|(object, bytes)| listing.size(*object) != Some(*bytes))
-                .map(|(it, _)| it),
-        );
-        faults
+        let named: HashSet<UploadName> = entries().map(|entry| entry.name).collect();
+        self.leftover = listing.objects().find(|object| match object.kind {
+            Kind::Part(_) => object.upload.sequence <= sequence && !named.contains(&object.upload),
+            Kind::Tail => object.upload.sequence < sequence,
+            Kind::Manifest | Kind::Index | Kind::Page => false,
+        });
     }
 
     /// The first offset that the restore of a cluster writes to the disk. Consumers read the earlier ones from the
-    /// bucket.
+    /// bucket, where they would wait for a missing object.
     pub(super) fn local_start(&self) -> Offset {
-        let served = self.manifest.as_ref().filter(|(_, it)| !it.is_compacted);
-        served
-            .map_or(0, |(_, it)| it.end)
-            .clamp(self.start, self.end)
+        let served = self
+            .summary
+            .as_ref()
+            .filter(|summary| !summary.is_compacted);
+        let end = served.map_or(0, |summary| self.first_gap.unwrap_or(summary.end));
+        end.clamp(self.start, self.end)
+    }
+
+    /// The offsets that the bucket has after its end.
+    pub fn later_offsets(&self) -> Offset {
+        (self.uploaded_end - self.end).max(0)
     }
 
     /// The bytes that the restore of a cluster downloads.
@@ -394,38 +498,35 @@ impl PlannedPartition {
 
     /// For each of its objects, the time from which retention counts.
     pub(crate) fn retained_since(&self) -> impl Iterator<Item = TimestampMs> {
-        let manifests = self.manifest.iter().chain(&self.later);
-        let entries = manifests.flat_map(|(_, it)| &it.entries);
+        let entries = self.manifest.iter().flat_map(|manifest| &manifest.entries);
         let entries = entries.filter(|it| it.end > self.start);
         let tail = self.tail.iter().map(|_| self.marker_time);
         entries.map(|it| it.retained_since()).chain(tail)
     }
 
     pub fn has_backup(&self) -> bool {
-        self.manifest.is_some() || self.later.is_some() || !self.tail.is_empty()
+        self.summary.is_some() || !self.tail.is_empty()
     }
 
     /// Equal if two plans write the same log.
     pub(super) fn fingerprint(&self) -> u32 {
-        let names = [&self.manifest, &self.later].map(|it| it.as_ref().map(|(name, _)| *name));
         let all = (
             self.folder,
             self.start,
             self.end,
-            self.aborts_from,
-            names,
+            self.local_start(),
+            self.summary.as_ref().map(|summary| summary.name),
             &self.tail,
         );
         crc32c::crc32c(format!("{all:?}").as_bytes())
     }
 
     pub(super) fn change(&self, now: TimestampMs) -> PartitionChange {
-        let manifest: Option<ManifestSummary> =
-            self.manifest.as_ref().map(|(name, it)| it.summary(*name));
+        let manifest = self.summary.clone();
         let served = manifest.as_ref().filter(|it| !it.is_compacted);
         let uploads = Uploads {
             sequence: self.highest_sequence,
-            released_to: served.map_or(0, |it| it.end),
+            released_to: served.map_or(0, |it| self.first_gap.unwrap_or(it.end)),
             // Other manifests may have records that this one lacks.
             hold: Hold {
                 below_sequence: self.highest_sequence + 1,

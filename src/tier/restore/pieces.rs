@@ -17,8 +17,9 @@ use crate::format::manifest::{Entry, Manifest, Unmarked};
 use crate::format::names::{Folder, Kind, Object};
 use crate::format::point::TailPart;
 use crate::store::{Objects, StoreError};
-use klamm_base::ids::Offset;
+use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
 use klamm_base::tasks::blocking;
+use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::batches;
 
 const PARALLEL_PARTS: usize = 3;
@@ -31,6 +32,8 @@ pub struct Piece {
     pub downloaded: u64,
     /// These are the markers after the last restored record.
     pub is_closing: bool,
+    /// The path of an object whose records are left out.
+    pub skipped: Option<String>,
 }
 
 /// Objects, with the offsets of which they are the source.
@@ -38,6 +41,8 @@ pub struct Piece {
 pub(super) enum Source {
     Entry(Entry, Range<Offset>),
     Tail(TailPart),
+    /// A missing manifest.
+    Lost(Object, Range<Offset>),
 }
 
 /// A part with its index, or a tail.
@@ -59,6 +64,7 @@ impl Source {
         match self {
             Self::Entry(entry, _) => entry.bytes,
             Self::Tail(part) => part.bytes.into(),
+            Self::Lost(..) => 0,
         }
     }
 }
@@ -73,11 +79,10 @@ impl PlannedPartition {
     pub(super) fn sources(&self, from: Offset) -> Vec<Source> {
         let from = from.max(self.start);
         let mut sources: Vec<Source> = Vec::new();
-        sources.extend(
-            self.manifest
-                .iter()
-                .flat_map(|(_, it)| entries_from(it, from)),
-        );
+        sources.extend(self.manifest.iter().flat_map(|it| entries_from(it, from)));
+        if let Some((object, offsets)) = self.lost.clone().filter(|(_, it)| it.end > from) {
+            sources.push(Source::Lost(object, offsets));
+        }
         sources.extend(
             self.tail
                 .iter()
@@ -85,114 +90,143 @@ impl PlannedPartition {
                 .cloned()
                 .map(Source::Tail),
         );
-        sources.extend(
-            self.later
-                .iter()
-                .flat_map(|(_, it)| entries_from(it, from.max(it.start))),
-        );
         sources
     }
 
-    /// The batches that have records from `from` on. Transactions that must not count are aborted, and the last
-    /// piece ends those that lack their markers. After [`RestoreError::Missing`], the stream continues with the next
-    /// object.
+    /// The batches that have records from `from` on. The last piece ends the transactions that lack their markers.
+    /// The stream ends after an error.
     pub fn batches(
         &self,
         objects: &Objects,
         from: Offset,
     ) -> BoxStream<'static, Result<Piece, RestoreError>> {
-        let (folder, name) = (self.folder, self.name.clone());
-        let (end, leader_epoch, time) = (self.end, self.leader_epoch, self.marker_time);
-        let is_continued = from > self.start;
         let first = from.max(self.start);
-        let markers = Some(Markers::new(self.aborts_from, self.unmarked()));
-        let fetched = fetch(objects.clone(), folder, self.sources(from));
-        let pieces = stream::unfold(
-            (fetched, markers, true),
-            move |(mut fetched, markers, is_first)| {
-                let name = name.clone();
-                async move {
-                    let mut markers = markers?;
-                    let piece = match fetched.next().await {
-                        None => {
-                            let written = if is_continued {
-                                (first - end).max(0) as usize
-                            } else {
-                                0
-                            };
-                            let closing = markers.finish(end, leader_epoch, time);
-                            let records =
-                                closing.get(written..).unwrap_or_default().concat().into();
-                            let piece = Piece {
-                                records,
-                                downloaded: 0,
-                                is_closing: true,
-                            };
-                            return Some((Ok(piece), (fetched, None, false)));
-                        }
-                        Some(Err(Unfetched {
-                            error: FetchError::Failed(why),
-                            ..
-                        })) => {
-                            return Some((
-                                Err(StoreError::Failed(why).into()),
-                                (fetched, None, false),
-                            ));
-                        }
-                        Some(Err(Unfetched { object, error, .. })) => Err(RestoreError::Missing {
-                            partition: name.to_string(),
-                            object: folder.path(object),
-                            why: error.to_string(),
-                        }),
-                        Some(Ok(mut part)) => {
-                            // The first offset may be inside a batch.
-                            if is_first {
-                                part.offsets.start = first_batch(&part.bytes, first);
-                            }
-                            let piece;
-                            (markers, piece) = blocking(move || {
-                                let aborted = part.index.as_ref().map(|it| &it.aborted[..]);
-                                let records = markers.pass(&part.bytes, part.offsets, aborted);
-                                let downloaded = part.bytes.len() as u64;
-                                (
-                                    markers,
-                                    Piece {
-                                        records,
-                                        downloaded,
-                                        is_closing: false,
-                                    },
-                                )
-                            })
-                            .await;
-                            Ok(piece)
-                        }
-                    };
-                    Some((piece, (fetched, Some(markers), false)))
+        let download = Download {
+            name: self.name.clone(),
+            folder: self.folder,
+            markers: Markers::new(self.unmarked()),
+            next: first,
+            end: self.end,
+            is_first: true,
+            is_in_gap: false,
+            accepts_missing: self.accepts_missing,
+            last_epoch: 0,
+            end_epoch: self.summary.as_ref().map_or(0, |summary| summary.end_epoch),
+            marker_epoch: self.leader_epoch,
+            marker_time: self.marker_time,
+        };
+        let fetched = fetch(objects.clone(), self.folder, self.sources(from));
+        let pieces = stream::unfold(Some((fetched, download)), |state| async move {
+            let (mut fetched, mut download) = state?;
+            let piece = match fetched.next().await {
+                None => return Some((Ok(download.close()), None)),
+                Some(Err(unfetched)) => match download.skip(unfetched) {
+                    Ok(piece) => piece,
+                    Err(error) => return Some((Err(error), None)),
+                },
+                Some(Ok(part)) => {
+                    let piece;
+                    (piece, download) = blocking(move || (download.pass(part), download)).await;
+                    piece
                 }
-            },
-        );
+            };
+            Some((Ok(piece), Some((fetched, download))))
+        });
         pieces.boxed()
     }
 
     /// The transactions that have no marker below the end, as far as the bucket lists them.
     fn unmarked(&self) -> BTreeMap<i64, Unmarked> {
-        match (&self.later, &self.manifest) {
+        match &self.manifest {
             _ if self.start >= self.end => BTreeMap::new(),
-            (Some((_, later)), _) => later.unmarked.clone(),
-            (None, Some((_, manifest))) if self.tail.is_empty() => manifest.unmarked.clone(),
-            (None, _) => {
-                let open = self.open.iter();
-                open.map(|(id, epoch)| {
-                    (
-                        *id,
-                        Unmarked {
-                            producer_epoch: *epoch,
-                            is_aborted: true,
-                        },
-                    )
-                })
-                .collect()
-            }
+            Some(manifest) if self.tail.is_empty() => manifest.unmarked.clone(),
+            _ => self.open.iter().copied().collect(),
+        }
+    }
+}
+
+/// Turns the objects of one partition into its batches.
+struct Download {
+    name: TopicPartition,
+    folder: Folder,
+    markers: Markers,
+    /// The offset after the last batch. It is above `end` if an earlier attempt has written some closing markers.
+    next: Offset,
+    end: Offset,
+    is_first: bool,
+    /// The records from `next` on are lost.
+    is_in_gap: bool,
+    accepts_missing: bool,
+    /// The leader epochs of the last batch so far, of the last one in the manifest, and of the closing markers.
+    last_epoch: LeaderEpoch,
+    end_epoch: LeaderEpoch,
+    marker_epoch: LeaderEpoch,
+    marker_time: TimestampMs,
+}
+
+impl Download {
+    fn pass(&mut self, mut part: Fetched) -> Piece {
+        if std::mem::take(&mut self.is_first) {
+            // The first offset may be inside a batch.
+            part.offsets.start = first_batch(&part.bytes, self.next);
+        }
+        let resumes_at =
+            BatchHeader::parse(&part.bytes).map_or(self.next, |header| header.base_offset);
+        let gap = self.end_gap(resumes_at.max(part.offsets.start), self.last_epoch);
+        let aborted = part.index.as_ref().map(|index| &index.aborted[..]);
+        let mut records = self.markers.pass(&part.bytes, part.offsets, aborted);
+        if let Some(last) = batches(&records).map_while(Result::ok).last() {
+            (self.next, self.last_epoch) = (last.header.next_offset(), last.header.leader_epoch);
+        }
+        if !gap.is_empty() {
+            records = [&gap[..], &records[..]].concat().into();
+        }
+        Piece {
+            records,
+            downloaded: part.bytes.len() as u64,
+            ..Piece::default()
+        }
+    }
+
+    fn skip(&mut self, unfetched: Unfetched) -> Result<Piece, RestoreError> {
+        let path = self.folder.path(unfetched.object);
+        if let FetchError::Failed(why) = unfetched.error {
+            return Err(StoreError::Failed(why).into());
+        }
+        if !self.accepts_missing {
+            return Err(RestoreError::Missing {
+                partition: self.name.to_string(),
+                object: path,
+                why: unfetched.error.to_string(),
+            });
+        }
+        (self.is_in_gap, self.is_first) = (true, false);
+        Ok(Piece {
+            skipped: Some(path),
+            ..Piece::default()
+        })
+    }
+
+    fn end_gap(&mut self, end: Offset, leader_epoch: LeaderEpoch) -> Vec<u8> {
+        if !std::mem::take(&mut self.is_in_gap) {
+            return Vec::new();
+        }
+        let offsets = self.next..end;
+        self.next = self.next.max(end);
+        self.markers.fill(offsets, leader_epoch, self.marker_time)
+    }
+
+    fn close(mut self) -> Piece {
+        let mut records = self.end_gap(self.end, self.last_epoch.max(self.end_epoch));
+        let written = (self.next - self.end).max(0) as usize;
+        let closing = self
+            .markers
+            .finish(self.end, self.marker_epoch, self.marker_time);
+        records.extend(closing.get(written..).unwrap_or_default().concat());
+        Piece {
+            records: records.into(),
+            is_closing: true,
+            ..Piece::default()
         }
     }
 }
@@ -260,6 +294,9 @@ pub(super) fn fetch(
                         None,
                         bytes,
                     )
+                }
+                (Source::Lost(object, offsets), _) => {
+                    (object, offsets, None, Err(FetchError::Missing))
                 }
                 (Source::Entry(..), None) => unreachable!("an entry has an index"),
             };

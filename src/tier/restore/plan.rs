@@ -1,24 +1,23 @@
-//! Chooses the snapshot and the restore point, and plans all partitions.
+//! The plan for a whole cluster: its partitions, its metadata, and what it leaves out.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
-
-use super::choice::TopicKind;
-use super::partition::{Asked, PlannedPartition};
+use super::basis::Basis;
+use super::later::{self, ReturningAccess};
+use super::partition::PlannedPartition;
 use super::snapshots::{first_intact, read_catalog, refused};
 use super::wish::Wish;
-use super::{OnProgress, Progress, RestoreError, contents};
-use crate::changes::config_of;
+use super::{OnProgress, RestoreError, contents};
+use crate::catalog::Catalog;
 use crate::fetch::if_intact;
-use crate::format::names::{Folder, SnapshotName};
+use crate::format::names::SnapshotName;
 use crate::format::snapshot::Snapshot;
 use crate::store::Objects;
-use klamm_base::config::{Overrides, Settings, TopicConfig};
-use klamm_base::coordinator_topics::has_progress_of_groups;
-use klamm_base::ids::{NO_LEADER, TimestampMs, TopicId, TopicPartition};
-use klamm_base::metadata::links::MirrorState;
+use klamm_base::config::Overrides;
+use klamm_base::config::protection::Protection;
+use klamm_base::coordinator_topics;
+use klamm_base::ids::{Offset, TimestampMs, TopicId};
 use klamm_base::metadata::restores::TopicRestore;
 use klamm_base::metadata::{
     ConfigResource, MetadataDelta, MetadataImage, MetadataRecord, ResourceType, TopicImage,
@@ -26,42 +25,20 @@ use klamm_base::metadata::{
 use klamm_base::own_topics::{self, SCHEMAS};
 use klamm_controller::ClusterSettings;
 
-const PARALLEL_PARTITIONS: usize = 64;
-
 pub struct Plan {
     pub wish: Wish,
     /// A time for [`Wish::at`] that gives this plan again.
     pub at: TimestampMs,
-    /// Has the metadata.
-    pub snapshot_name: SnapshotName,
-    pub snapshot: Snapshot,
-    /// `None` if the cluster had not taken one.
-    pub point_name: Option<SnapshotName>,
-    /// Newer snapshots that are damaged.
-    pub damaged_snapshots: Vec<String>,
+    pub basis: Basis,
     /// The last time of the bucket's former owner, and its topics that this snapshot lacks.
     pub former: Option<(TimestampMs, Vec<String>)>,
-    /// With [`Wish::finds_deleted`]: the last times of other deleted topics with the same names.
-    pub other_deletions: Vec<TimestampMs>,
     /// In the order of their names.
     pub partitions: Vec<PlannedPartition>,
-}
-
-fn kind_of(image: &MetadataImage, topic: &str, config: &TopicConfig) -> TopicKind {
-    let has_retention =
-        config.cleanup_delete && (config.retention_ms >= 0 || config.retention_bytes >= 0);
-    if has_progress_of_groups(topic) {
-        TopicKind::Groups
-    } else if image
-        .mirror_role(topic)
-        .is_some_and(|it| !it.is_restore && it.state != MirrorState::Promoted)
-    {
-        TopicKind::Mirror
-    } else if has_retention {
-        TopicKind::Other
-    } else {
-        TopicKind::WithoutRetention
-    }
+    /// The topics that were created or have grown after the snapshot, with the uploaded offsets of those partitions.
+    pub later_topics: Vec<(String, Offset)>,
+    /// Of all snapshots in the bucket.
+    newest: Snapshot,
+    last_number: u64,
 }
 
 impl Plan {
@@ -71,153 +48,118 @@ impl Plan {
         on_progress: &OnProgress,
     ) -> Result<Self, RestoreError> {
         let catalog = read_catalog(objects).await?;
-        let mut at = wish.at;
-        let mut other_deletions = Vec::new();
-        if wish.finds_deleted && at.is_none() {
-            let deleted = contents::deleted_topics(objects, &catalog, None).await?;
-            let (_, newest) = first_intact(objects, &catalog.up_to(None), &mut Vec::new()).await?;
-            let absent = wish.topics.iter().filter(|name| {
-                let topic = newest.image.topic(name);
-                topic.is_none_or(|it| newest.image.is_being_restored(it.id))
-            });
-            let last_seen = |name: &String| {
-                deleted
-                    .iter()
-                    .filter(|it| it.name == *name)
-                    .map(|it| it.last_seen_ms)
-                    .max()
-            };
-            at = absent.filter_map(last_seen).min();
-            let named = deleted.iter().filter(|it| wish.topics.contains(&it.name));
-            other_deletions.extend(
-                named
-                    .map(|it| it.last_seen_ms)
-                    .filter(|time| Some(*time) != at),
-            );
-        }
-        let wish = Wish { at, ..wish };
-        let mut damaged_snapshots = Vec::new();
-        let mut names = catalog.up_to(at);
-        names.retain(|it| wish.last_snapshot.is_none_or(|last| it.number <= last));
-        let (snapshot_name, snapshot) =
-            first_intact(objects, &names, &mut damaged_snapshots).await?;
-        let earlier = names.iter().skip_while(|it| **it != snapshot_name);
-        let points: Vec<SnapshotName> = earlier
-            .clone()
-            .take_while(|it| it.token == snapshot_name.token)
-            .filter(|it| it.is_point())
-            .copied()
-            .collect();
-        let point = match points.first() {
-            Some(name) if *name == snapshot_name => Some((*name, snapshot.clone())),
-            Some(_) => Some(first_intact(objects, &points, &mut damaged_snapshots).await?),
-            None => None,
+        let basis = Basis::read(objects, &catalog, &wish).await?;
+        let names = catalog.up_to(None);
+        let (newest_name, newest) = if names[0] == basis.name {
+            (basis.name, basis.snapshot.clone())
+        } else {
+            first_intact(objects, &names, &mut Vec::new()).await?
         };
-        let mut former = None;
-        if let Some(name) = earlier.clone().find(|it| it.token != snapshot_name.token)
-            && let Some(theirs) = if_intact(objects.snapshot(*name).await)?
-        {
-            let topics = theirs.image.topics().iter().map(|it| &it.name);
-            let lacking = topics.filter(|it| {
-                snapshot.image.topic(it).is_none() && !own_topics::is_own(it, SCHEMAS)
-            });
-            let lacking: Vec<String> = lacking.map(|it| it.to_string()).collect();
-            former = (!lacking.is_empty()).then(|| (contents::last_time(&catalog, *name), lacking));
-        }
         let mut plan = Self {
+            at: basis.name.time,
+            former: former_topics(objects, &catalog, &basis).await?,
             wish,
-            at: snapshot_name.time,
-            snapshot_name,
-            snapshot,
-            point_name: point.as_ref().map(|(name, _)| *name),
-            damaged_snapshots,
-            former,
-            other_deletions,
+            basis,
             partitions: Vec::new(),
+            later_topics: Vec::new(),
+            newest,
+            last_number: catalog.next_number() - 1,
         };
         plan.check_topics()?;
+        let is_chosen = |topic: &TopicImage| plan.is_chosen(topic);
         plan.partitions = plan
-            .read_partitions(objects, point.as_ref().map(|(_, it)| it), on_progress)
+            .basis
+            .plan(objects, &plan.wish, is_chosen, on_progress)
             .await?;
-        let manifests = plan
-            .partitions
-            .iter()
-            .flat_map(|it| it.manifest.iter().chain(&it.later));
-        let written = manifests.filter_map(|(_, it)| Some(it.origin.as_ref()?.written_ms));
-        plan.at = at.unwrap_or_else(|| written.fold(plan.at, TimestampMs::max));
+        plan.at = plan.basis.time_of(&plan.wish, &plan.partitions);
+        if newest_name.token == plan.basis.name.token && !plan.wish.is_temporary {
+            plan.later_topics = plan.read_later_topics(objects, newest_name).await?;
+        }
         Ok(plan)
     }
 
+    fn is_chosen(&self, topic: &TopicImage) -> bool {
+        let registry_topic = self.wish.registry_topic.as_deref().unwrap_or(SCHEMAS);
+        self.wish.topics.is_empty()
+            || self.wish.topics.iter().any(|name| **name == *topic.name)
+            || own_topics::is_own(&topic.name, registry_topic)
+    }
+
     fn check_topics(&self) -> Result<(), RestoreError> {
-        let is_unknown = |name: &&String| self.snapshot.image.topic(name).is_none();
+        let is_unknown = |name: &&String| self.basis.snapshot.image.topic(name).is_none();
         let Some(unknown) = self.wish.topics.iter().find(is_unknown) else {
             return Ok(());
         };
-        let mut advice = "`klamm backup list` shows the deleted topics that can return, with their times for --at".to_owned();
-        if let Some((time, _)) = self
-            .former
-            .as_ref()
-            .filter(|(_, topics)| topics.contains(unknown))
-        {
-            advice = format!("for this topic of the bucket's former owner, add --at {time}");
-        }
+        let advice = match &self.former {
+            Some((time, topics)) if topics.contains(unknown) => {
+                format!("for this topic of the bucket's former owner, add --at {time}")
+            }
+            _ if self.wish.at.is_none() && self.newest.image.topic(unknown).is_some() => {
+                "it was created later; --latest restores its uploads".to_owned()
+            }
+            _ => "`klamm backup list` shows the restore points for --at, and the deleted topics"
+                .to_owned(),
+        };
         Err(refused(
-            format!("the cluster had no topic {unknown} at the time of the snapshot"),
+            format!("the cluster had no topic {unknown} at that time"),
             advice,
         ))
     }
 
-    async fn read_partitions(
+    async fn read_later_topics(
         &self,
         objects: &Objects,
-        point: Option<&Snapshot>,
-        on_progress: &OnProgress,
-    ) -> Result<Vec<PlannedPartition>, RestoreError> {
-        let (wish, image) = (&self.wish, &self.snapshot.image);
-        let named: BTreeSet<&str> = wish.topics.iter().map(String::as_str).collect();
-        let registry_topic = wish.registry_topic.as_deref().unwrap_or(SCHEMAS);
-        let is_chosen = |topic: &&Arc<TopicImage>| {
-            named.is_empty()
-                || named.contains(&*topic.name)
-                || own_topics::is_own(&topic.name, registry_topic)
+        name: SnapshotName,
+    ) -> Result<Vec<(String, Offset)>, RestoreError> {
+        let restored = |id: TopicId| {
+            let topic = self.basis.snapshot.image.topic_by_id(id);
+            topic.map_or(0, |topic| topic.partitions.len())
         };
-        let mut planning = Vec::new();
-        let settings = ClusterSettings::of(NO_LEADER, &Settings::default(), image).settings;
-        for topic in image.topics().iter().filter(is_chosen) {
-            let config = config_of(&settings, image, &topic.name);
-            let is_restored = point.unwrap_or(&self.snapshot).image.is_restored(topic.id);
-            let restore = image.restore_of(topic.id).filter(|_| !is_restored);
-            for (partition, registration) in topic.iter() {
-                let asked = Asked {
-                    restore_end: restore.and_then(|it| it.ends.get(partition as usize).copied()),
-                    name: TopicPartition::new(topic.name.clone(), partition),
-                    folder: Folder {
-                        topic_id: topic.id,
-                        partition,
-                    },
-                    registration,
-                    kind: kind_of(image, &topic.name, &config),
-                    is_uploaded: config.is_uploaded(),
-                    wish,
-                    snapshot: &self.snapshot,
-                    snapshot_ms: self.snapshot_name.time,
-                    point,
-                };
-                planning.push(asked.plan(objects));
-            }
+        let is_later = |topic: &TopicImage| {
+            self.is_chosen(topic)
+                && coordinator_topics::content(&topic.name).is_none()
+                && topic.partitions.len() > restored(topic.id)
+        };
+        let newest = Basis {
+            name,
+            snapshot: self.newest.clone(),
+            point: None,
+            takes_all: true,
+            damaged: Vec::new(),
+        };
+        let quiet: OnProgress = Arc::new(drop);
+        let planned = newest
+            .plan(objects, &Wish::default(), is_later, &quiet)
+            .await?;
+        let topics = planned.chunk_by(|a, b| a.folder.topic_id == b.folder.topic_id);
+        let counted = topics.map(|partitions| {
+            let added = &partitions[restored(partitions[0].folder.topic_id)..];
+            let offsets = added
+                .iter()
+                .map(|partition| partition.end - partition.start);
+            (partitions[0].name.topic.to_string(), offsets.sum())
+        });
+        Ok(counted.collect())
+    }
+
+    pub fn returning_access(&self) -> ReturningAccess {
+        ReturningAccess::between(&self.basis.snapshot.image, &self.newest.image)
+    }
+
+    /// Whether the restored node must be secured. A cluster that was secured later stays so.
+    pub fn protection(&self) -> &Protection {
+        let own = &self.basis.snapshot.protection;
+        if own.is_secured() {
+            own
+        } else {
+            &self.newest.protection
         }
-        on_progress(Progress::Planning(planning.len()));
-        let planned = stream::iter(planning).buffered(PARALLEL_PARTITIONS);
-        Ok(planned
-            .inspect_ok(|_| on_progress(Progress::Planned))
-            .try_collect()
-            .await?)
     }
 
     /// The time up to which the metadata and all partitions with a backup are complete; 0 if that is unknown.
     pub fn complete_ms(&self) -> TimestampMs {
         let uploaded = self.partitions.iter().filter(|it| it.is_uploaded);
-        let latest = self.point_name.unwrap_or(self.snapshot_name).time;
+        let latest = self.basis.point_name().unwrap_or(self.basis.name).time;
         uploaded
             .map(|it| it.complete_ms)
             .fold(latest, TimestampMs::min)
@@ -225,7 +167,7 @@ impl Plan {
 
     /// Dynamic configs of single nodes that decide for the whole cluster. The restore makes them its defaults.
     pub fn kept_configs(&self) -> Overrides {
-        ClusterSettings::overrides_of_nodes(&self.snapshot.image)
+        ClusterSettings::overrides_of_nodes(&self.basis.snapshot.image)
     }
 
     /// The restores of topics that had not ended at the restore point. The metadata may be ahead of their records,
@@ -238,7 +180,7 @@ impl Plan {
             let topic_id = partitions[0].folder.topic_id;
             let restore = partitions[0]
                 .restore_end
-                .and(self.snapshot.image.restore_of(topic_id))?;
+                .and(self.basis.snapshot.image.restore_of(topic_id))?;
             let pending = partitions.iter().filter(|it| it.is_mirror);
             let restore = Arc::new(TopicRestore {
                 pending: pending.map(|it| it.folder.partition).collect(),
@@ -250,7 +192,7 @@ impl Plan {
 
     /// The metadata of the snapshot, with the chosen topics and manifests.
     pub(super) fn image(&self, now: TimestampMs) -> MetadataImage {
-        let mut image = self.snapshot.image.clone();
+        let mut image = self.basis.snapshot.image.clone();
         let planned: HashSet<TopicId> = self
             .partitions
             .iter()
@@ -258,6 +200,7 @@ impl Plan {
             .collect();
         let mut records = Vec::new();
         for topic_id in self
+            .basis
             .snapshot
             .image
             .topics()
@@ -275,6 +218,11 @@ impl Plan {
         let changes = self.partitions.iter().map(|it| Box::new(it.change(now)));
         records.extend(changes.map(MetadataRecord::PartitionChange));
         records.extend(self.continued_restores());
+        records.extend(later::carried_over(
+            &image,
+            &self.newest.image,
+            self.last_number,
+        ));
         records.extend(self.kept_configs().into_iter().map(|(key, value)| {
             MetadataRecord::Config {
                 resource: ConfigResource {
@@ -291,4 +239,28 @@ impl Plan {
         }
         image
     }
+}
+
+/// See [`Plan::former`].
+async fn former_topics(
+    objects: &Objects,
+    catalog: &Catalog,
+    basis: &Basis,
+) -> Result<Option<(TimestampMs, Vec<String>)>, RestoreError> {
+    let mut earlier = catalog
+        .up_to(None)
+        .into_iter()
+        .skip_while(|name| *name != basis.name);
+    let Some(name) = earlier.find(|name| name.token != basis.name.token) else {
+        return Ok(None);
+    };
+    let Some(theirs) = if_intact(objects.snapshot(name).await)? else {
+        return Ok(None);
+    };
+    let topics = theirs.image.topics().iter().map(|topic| &topic.name);
+    let lacking = topics.filter(|name| {
+        basis.snapshot.image.topic(name).is_none() && !own_topics::is_own(name, SCHEMAS)
+    });
+    let lacking: Vec<String> = lacking.map(|name| name.to_string()).collect();
+    Ok((!lacking.is_empty()).then(|| (contents::last_time(catalog, name), lacking)))
 }

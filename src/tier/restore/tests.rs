@@ -72,14 +72,30 @@ fn words(bytes: &[u8]) -> (i64, String) {
 }
 
 #[test]
-fn commits_after_the_restore_point_become_aborts_and_open_transactions_end() {
-    let mut markers = Markers::new(Some(4), BTreeMap::new());
-    let passed = markers.pass(&log("9 1 2 1c 2c 3 3a 1 1c 4 5"), 1..10, Some(&[]));
+fn open_transactions_of_a_tail_are_aborted_and_all_markers_stay() {
+    let mut markers = Markers::new(BTreeMap::new());
+    let passed = markers.pass(&log("9 1 2 1c 2c 3 3a 1 1c 4 5"), 1..10, None);
     let closing = markers.finish(10, 0, 0).concat();
     assert_eq!(
         words(&[&passed[..], &closing].concat()),
-        (1, "1 2 1c 2a 3 3a 1 1a 4 4a".into())
+        (1, "1 2 1c 2c 3 3a 1 1c 4 4a".into())
     );
+}
+
+#[test]
+fn a_gap_ends_the_transactions_whose_markers_it_may_have_had() {
+    let mut markers = Markers::new(BTreeMap::new());
+    markers.pass(&log("1 2"), 0..2, Some(&[]));
+    let filled = markers.fill(2..9, 0, 0);
+    let all: Vec<_> = batches(&filled)
+        .map(|batch| batch.unwrap().header)
+        .collect();
+    let ends: Vec<_> = all
+        .iter()
+        .map(|header| (header.is_control(), header.next_offset()))
+        .collect();
+    assert_eq!(ends, [(true, 3), (true, 4), (false, 9)]);
+    assert!(markers.finish(9, 0, 0).is_empty());
 }
 
 #[test]
@@ -88,7 +104,7 @@ fn transactions_keep_their_known_outcomes_without_a_restore_point() {
         producer_epoch: 0,
         is_aborted: true,
     };
-    let mut markers = Markers::new(None, [(2, aborted)].into());
+    let mut markers = Markers::new([(2, aborted)].into());
     let part = log("1 1c 1");
     assert_eq!(markers.pass(&part, 0..3, Some(&[])), part);
     assert_eq!(

@@ -41,9 +41,10 @@ pub(super) async fn verify(
         plan.partitions.iter().map(|it| it.bytes()).sum(),
     ));
     let mut all = Verified::default();
-    all.outcome.point_ms = plan.point_name.map_or(0, |it| it.time);
+    all.outcome.point_ms = plan.basis.point_name().map_or(0, |it| it.time);
     all.outcome.obstacle = plan
-        .damaged_snapshots
+        .basis
+        .damaged
         .first()
         .map(|path| format!("{path} is damaged"));
     let pace = Pace::default();
@@ -132,7 +133,8 @@ async fn verify_one(
     });
     let is_behind = planned.is_uploaded
         && plan
-            .point_name
+            .basis
+            .point_name()
             .is_some_and(|it| planned.complete_ms < it.time);
     let problems =
         bad.chain(is_behind.then(|| "the restore point lacks its newest records".into()));

@@ -129,6 +129,9 @@ fn failed(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
             ErrorKind::AlreadyExists | ErrorKind::TimedOut | ErrorKind::StaleNetworkFileHandle => {
                 Failure::Passing(why)
             }
+            ErrorKind::ReadOnlyFilesystem => Failure::Lasting(format!(
+                "{why}; under systemd, add the directory to ReadWritePaths with `systemctl edit klamm`"
+            )),
             _ => Failure::Lasting(why),
         }
     }

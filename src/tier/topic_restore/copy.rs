@@ -13,13 +13,15 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Step, batches};
 use crate::Tier;
-use crate::restore::{GroupPosition, Plan, PlannedPartition};
+use crate::restore::{Piece, RestoreError, TopicPlan};
 use klamm_base::ErrorCode;
+use klamm_base::events::{Event, Kind};
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, TopicId, TopicPartition};
 use klamm_base::metadata::restores::TopicRestore;
 use klamm_base::tasks::blocking;
 use klamm_client::Client;
 use klamm_client::link::groups::CopiedOffset;
+use klamm_coordinator::positions::GroupPosition;
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::builder::filler;
 use klamm_replica::partition::{Acks, Awaited, MirrorOffsets, OffsetWatch, Partition};
@@ -36,7 +38,7 @@ pub(super) struct Job {
     pub topic_id: TopicId,
     pub restore: Arc<TopicRestore>,
     /// Shared by the jobs of the topic.
-    pub plan: Arc<OnceCell<Plan>>,
+    pub plan: Arc<OnceCell<TopicPlan>>,
 }
 
 impl Job {
@@ -56,39 +58,17 @@ impl Job {
         }
     }
 
-    fn planned<'a>(&self, plan: &'a Plan) -> impl Iterator<Item = &'a PlannedPartition> {
-        let source_id = self.restore.source_id;
-        (plan.partitions.iter()).filter(move |it| it.folder.topic_id == source_id)
+    async fn read_plan(&self) -> Result<TopicPlan, String> {
+        let objects = self.tier.objects().map_err(|error| error.to_string())?;
+        let image = Arc::clone(&self.tier.broker.metadata.image());
+        let plan = TopicPlan::again(objects, &image, &self.restore).await;
+        plan.map_err(|error| error.to_string())
     }
 
-    async fn read_plan(&self) -> Result<Plan, String> {
-        let restore = &self.restore;
-        let plan = self
-            .tier
-            .plan_topic(
-                &restore.source,
-                Some(restore.at_ms),
-                Some(restore.last_snapshot as u64),
-            )
-            .await;
-        let plan = plan.map_err(|error| error.to_string())?;
-        // An upload that was under way may have added records. They tear no transaction.
-        let ends: Vec<_> = self.planned(&plan).map(|it| it.end).collect();
-        let has_all = ends.len() == restore.ends.len()
-            && ends
-                .iter()
-                .zip(&restore.ends)
-                .all(|(end, least)| end >= least);
-        if !has_all || self.planned(&plan).any(|it| !it.missing.is_empty()) {
-            return Err("the bucket no longer has the state with which the restore began".into());
-        }
-        Ok(plan)
-    }
-
-    async fn copy(&self, plan: &Plan, number: i32) -> Result<LeaderEpoch, String> {
+    async fn copy(&self, plan: &TopicPlan, number: i32) -> Result<LeaderEpoch, String> {
         let broker = &self.tier.broker;
         let objects = self.tier.objects().map_err(|error| error.to_string())?;
-        let planned = self.planned(plan).find(|it| it.name.partition == number);
+        let planned = plan.partitions.get(number as usize);
         let planned = planned.ok_or("the backup does not have this partition")?;
         let image = broker.metadata.image().clone();
         let registration = image
@@ -102,7 +82,17 @@ impl Job {
         let mut at = offsets_of(&partition).await?;
         let mut pieces = planned.batches(objects, at.log_end);
         while let Some(piece) = pieces.next().await {
-            let records = piece.map_err(|error| error.to_string())?.records;
+            let Piece {
+                records, skipped, ..
+            } = piece.map_err(|error| match error {
+                RestoreError::Missing { .. } => {
+                    format!("{error}; bring it back, or restore again with --accept-missing")
+                }
+                error => error.to_string(),
+            })?;
+            if let Some(path) = skipped {
+                self.report_gap(&partition, &path);
+            }
             self.tier.pace_download(records.len()).await;
             // Followers would otherwise fall behind, and leave the ISR.
             await_replicas(&partition, at).await?;
@@ -123,6 +113,17 @@ impl Job {
         Ok(leader_epoch)
     }
 
+    fn report_gap(&self, partition: &Partition, path: &str) {
+        let (broker, name) = (&self.tier.broker, partition.name());
+        let message = format!(
+            "The restore has left out the records of {path}, which is missing or damaged. Consumers skip them."
+        );
+        let event = Event::new(Kind::RecordsSkipped, message).node(broker.id);
+        broker
+            .events()
+            .record(event.partition(&name.topic, name.partition));
+    }
+
     async fn append(
         &self,
         partition: &Arc<Partition>,
@@ -140,7 +141,7 @@ impl Job {
         .await
     }
 
-    async fn commit_offsets(&self, plan: &Plan) -> Result<(), String> {
+    async fn commit_offsets(&self, plan: &TopicPlan) -> Result<(), String> {
         let client = self
             .tier
             .topic_restores
@@ -148,7 +149,7 @@ impl Job {
             .get()
             .ok_or("the node is starting")?;
         let objects = self.tier.objects().map_err(|error| error.to_string())?;
-        let found = plan.group_positions(objects, &self.restore.source).await;
+        let found = plan.group_positions(objects).await;
         let mut groups = BTreeMap::<(String, bool), Vec<GroupPosition>>::new();
         for position in found.map_err(|error| error.to_string())? {
             let group = (position.group.clone(), position.is_share);

@@ -4,10 +4,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::rules::{self, Ages, refused};
-use crate::restore::{self, Plan, PlannedPartition, RestoreError, Wish};
+use crate::restore::{Found, Origin, PlannedPartition, RestoreError, TopicPlan, Wish, check_room};
 use crate::{CONTROLLER_TIMEOUT, Tier};
 use klamm_base::config::{Overrides, Settings, TopicConfig};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicId};
@@ -25,6 +25,10 @@ use klamm_protocol::restores::{
 
 /// A node that takes longer is left out, so that it does not delay the others.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a request waits for the last uploads of a deleted topic, before its sender hears of them.
+const CLOSING_PATIENCE: Duration = Duration::from_secs(3);
+const CLOSING_POLL: Duration = Duration::from_millis(50);
+const MORE_ROOM: &str = "free some space, choose fewer replicas with --replicas, or keep the records in the bucket with --config local.retention.ms=1h. The files of a deleted topic go after a minute";
 
 struct Entrance(Weak<Tier>);
 
@@ -52,11 +56,21 @@ fn settings(configs: Overrides) -> Vec<Setting> {
     all.map(|(key, value)| Setting { key, value }).collect()
 }
 
-/// Fails unless the backup has all records of these partitions.
-fn check_complete(source: &str, planned: &[&PlannedPartition]) -> Result<(), ApiError> {
-    if let Some(path) = planned.iter().find_map(|it| it.missing.first()) {
+fn failed(error: RestoreError) -> ApiError {
+    refused(error.with_advice())
+}
+
+/// Fails unless the backup has the records of the topic.
+fn check_complete(
+    request: &RestoreTopicRequest,
+    planned: &[PlannedPartition],
+) -> Result<(), ApiError> {
+    let source = &request.source;
+    if !request.accepts_missing
+        && let Some(path) = planned.iter().find_map(|it| it.missing.first())
+    {
         return Err(refused(format!(
-            "The backup of {source} needs {path}, which is missing or damaged. Bring it back, or choose another time with --at."
+            "The backup of {source} needs {path}, which is missing or damaged. Bring it back, choose another time with --at, or leave its records out with --accept-missing."
         )));
     }
     if planned.iter().all(|it| !it.is_uploaded && !it.has_backup()) {
@@ -64,28 +78,42 @@ fn check_complete(source: &str, planned: &[&PlannedPartition]) -> Result<(), Api
             "Topic {source} has no backup, because its uploads were switched off."
         )));
     }
+    if planned.iter().any(|it| it.restore_end.is_some()) {
+        return Err(refused(format!(
+            "Topic {source} was itself being restored at that restore point. Choose another time with --at."
+        )));
+    }
     Ok(())
+}
+
+/// What the response says about the plan.
+fn findings(plan: &TopicPlan, found: &Found) -> RestoreTopicResponse {
+    let planned = || plan.partitions.iter();
+    let (own, others): (Vec<_>, Vec<_>) =
+        found.absent.iter().partition(|topic| topic.id == plan.id);
+    RestoreTopicResponse {
+        at_ms: plan.at,
+        partitions: plan.partitions.len() as i32,
+        offsets: planned().map(|it| it.end - it.start).sum(),
+        complete_ms: planned().map(|it| it.complete_ms).min().unwrap_or(0),
+        other_deletions_ms: others.iter().map(|topic| topic.last_seen_ms).collect(),
+        scope: plan.scope as i8,
+        later_offsets: planned().map(PlannedPartition::later_offsets).sum(),
+        deleted_ms: own
+            .first()
+            .filter(|topic| topic.snapshot.is_none())
+            .map(|topic| topic.last_seen_ms),
+        incomplete: plan.incomplete.clone(),
+        unknown_transactions: plan.unknown_transactions as i32,
+        lacks_groups: plan.lacks_groups(),
+        missing_objects: planned().map(|it| it.missing.len() as i32).sum(),
+        ..RestoreTopicResponse::default()
+    }
 }
 
 impl Tier {
     pub(crate) fn attach_restores(self: &Arc<Self>) {
         let _ = (self.broker.front.restores).set(Box::new(Entrance(Arc::downgrade(self))));
-    }
-
-    pub(super) async fn plan_topic(
-        &self,
-        topic: &str,
-        at: Option<TimestampMs>,
-        last_snapshot: Option<u64>,
-    ) -> Result<Plan, RestoreError> {
-        let wish = Wish {
-            at,
-            topics: vec![topic.to_owned()],
-            finds_deleted: true,
-            last_snapshot,
-            ..Wish::default()
-        };
-        restore::plan(self.objects()?.clone(), wish, Arc::new(|_| ())).await
     }
 
     async fn begin_restore(
@@ -99,68 +127,63 @@ impl Tier {
         if let Some(topic_id) = rules::check_names(&image, request, &registry_topic)? {
             return Ok(continued(&image, topic_id));
         }
-        if let Err(why) = self.objects() {
-            return Err(refused(format!(
+        let objects = self.objects().map_err(|why| {
+            refused(format!(
                 "Node {} cannot read a backup: {why}.",
                 self.broker.id
-            )));
-        }
+            ))
+        })?;
         let source = &request.source;
-        // A later time would let the nodes find different records.
-        let at = request.at_ms.map(|at| at.min(self.broker.record_time()));
-        let plan = self
-            .plan_topic(source, at, None)
-            .await
-            .map_err(|error| match error {
-                RestoreError::Refused { problem, advice } => {
-                    refused(format!("{problem}; {advice}"))
-                }
-                error => refused(error.to_string()),
-            })?;
-        let backup = &plan.snapshot.image;
-        let original = backup
-            .topic(source)
-            .expect("a plan has the topics of its wish");
-        let planned = plan
-            .partitions
-            .iter()
-            .filter(|it| it.folder.topic_id == original.id);
-        let planned: Vec<&PlannedPartition> = planned.collect();
-        check_complete(source, &planned)?;
-        if planned.iter().any(|it| it.restore_end.is_some()) {
-            return Err(refused(format!(
-                "Topic {source} was itself being restored at the restore point before that time. Choose another time with --at."
-            )));
-        }
-        let last_snapshot = plan
-            .snapshot_name
-            .max(plan.point_name.unwrap_or(plan.snapshot_name));
-        let configs = rules::new_configs(backup, request);
-        let offsets = planned.iter().map(|it| it.end - it.start).sum();
-        let replicas = original
-            .partitions
-            .iter()
-            .map(|it| it.settled_replicas())
-            .max();
+        let wish = Wish {
+            is_latest: request.is_latest,
+            accepts_missing: request.accepts_missing,
+            ..Wish::at(request.at_ms, self.broker.record_time()).map_err(failed)?
+        };
+        let takes_own_name = request.replaces && request.name == *source;
+        let found = Found::read(objects, &image, source, wish, takes_own_name).await;
+        let found = found.map_err(failed)?;
+        let deleted = match found.origin {
+            Origin::Deleted(id) => Some(id),
+            Origin::Snapshot(..) => None,
+        };
+        let Some(rooms) = self.rooms_after_closing(deleted).await else {
+            return Ok(RestoreTopicResponse {
+                error_code: ErrorCode::InvalidRequest.code(),
+                error_message: format!(
+                    "The nodes are still uploading the end of {source}, or wait for its open transactions. `klamm cluster status` shows whether uploads fail."
+                ),
+                is_closing: true,
+                ..RestoreTopicResponse::default()
+            });
+        };
+        let plan = found
+            .plan(objects, &image, source, request.accepts_missing)
+            .await;
+        let plan = plan.map_err(failed)?;
+        let planned = &plan.partitions;
+        check_complete(request, planned)?;
+        let configs = rules::new_configs(plan.configs.clone(), request);
         let nodes = image
-            .brokers()
-            .keys()
-            .filter(|id| image.is_active(**id))
+            .staying_brokers()
+            .filter(|it| image.is_active(it.id))
             .count();
         let mut begin = BeginRestoreRequest {
             name: request.name.clone(),
             source: source.clone(),
-            source_id: original.id,
+            source_id: plan.id,
             at_ms: plan.at,
-            last_snapshot: last_snapshot.number as i64,
+            last_snapshot: plan.last_snapshot as i64,
             starts: planned.iter().map(|it| it.start).collect(),
             ends: planned.iter().map(|it| it.end).collect(),
-            replication_factor: replicas
-                .filter(|it| *it <= nodes)
-                .map_or(-1, |it| it as i16),
+            replication_factor: match request.replicas {
+                0 => plan.replicas.min(nodes.max(1)) as i16,
+                chosen => chosen,
+            },
             configs: settings(configs.clone()),
             has_members: false,
             is_dry_run: true,
+            replaces: request.replaces,
+            accepts_missing: request.accepts_missing,
         };
         // The controller validates the configs, which must precede their use here.
         let mut begun = controller.begin_restore(begin.clone()).await?;
@@ -173,28 +196,87 @@ impl Tier {
         let config = TopicConfig::resolve(&defaults, &configs);
         let expired_before_ms =
             rules::expired_before(&config, request, ages, self.broker.record_time())?;
+        // The records of a tiered topic leave the disks while it is restored.
+        let is_tiered =
+            TopicConfig::resolve(&self.broker.effective.settings(), &configs).is_tiered();
+        if !(is_tiered && image.own_claim().is_some()) {
+            let bytes = planned.iter().map(PlannedPartition::bytes).sum();
+            check_room(bytes, begun.replicas as usize, &rooms, MORE_ROOM).map_err(failed)?;
+        }
         if !request.is_dry_run {
-            begin.has_members = request.name == *source && self.may_have_members().await;
+            let had_name = request.name == *source || request.replaces;
+            begin.has_members = had_name && self.may_have_members().await;
             begin.is_dry_run = false;
             begun = controller.begin_restore(begin).await?;
             let _ = timeout(CONTROLLER_TIMEOUT, self.broker.catch_up()).await;
         }
         Ok(RestoreTopicResponse {
             topic_id: begun.topic_id,
-            at_ms: plan.at,
-            partitions: planned.len() as i32,
             replicas: begun.replicas,
-            offsets,
             configs: settings(configs),
             expired_before_ms,
             exceeds_retention_bytes: planned
                 .iter()
                 .any(|it| rules::is_too_large(&config, it.bytes())),
-            other_deletions_ms: plan.other_deletions.clone(),
-            complete_ms: planned.iter().map(|it| it.complete_ms).min().unwrap_or(0),
-            has_later_commits: planned.iter().any(|it| it.aborts_from.is_some()),
-            ..RestoreTopicResponse::default()
+            replaces: request.replaces && image.topic(&request.name).is_some(),
+            ..findings(&plan, &found)
         })
+    }
+
+    /// The room of each node. `None` while one of them may still upload the end of the `deleted` topic.
+    async fn rooms_after_closing(&self, deleted: Option<TopicId>) -> Option<Vec<u64>> {
+        let deadline = Instant::now() + CLOSING_PATIENCE;
+        let request = DescribeRestoreRequest {
+            topic_id: deleted.unwrap_or_default(),
+            is_local: true,
+            is_before: true,
+        };
+        loop {
+            let image = Arc::clone(&self.broker.metadata.image());
+            let nodes = image
+                .brokers()
+                .values()
+                .filter(|it| !it.fenced && it.holds_partitions());
+            let answers = join_all(nodes.map(async |node| {
+                if node.id == self.broker.id {
+                    return Some(self.state_before_restore(request.topic_id).await);
+                }
+                self.ask_about_restore(node.id, &request).await
+            }))
+            .await;
+            // A node that stays silent is fenced within seconds.
+            let has_ended = |answer: &Option<DescribeRestoreResponse>| {
+                answer.as_ref().is_some_and(|it| !it.is_closing)
+            };
+            if deleted.is_none() || answers.iter().all(has_ended) {
+                let rooms = answers
+                    .into_iter()
+                    .map(|answer| u64::try_from(answer?.room).ok());
+                return Some(rooms.map(|room| room.unwrap_or(u64::MAX)).collect());
+            }
+            if Instant::now() >= deadline {
+                return None;
+            }
+            sleep(CLOSING_POLL).await;
+        }
+    }
+
+    async fn state_before_restore(&self, source_id: TopicId) -> DescribeRestoreResponse {
+        // A closing is known before the metadata shows the deletion.
+        let has_topic = self
+            .broker
+            .metadata
+            .image()
+            .topic_by_id(source_id)
+            .is_some();
+        let is_closing = has_topic || self.is_closing(source_id);
+        let broker = self.broker.clone();
+        let room = blocking(move || broker.replicas.logs.background_room()).await;
+        DescribeRestoreResponse {
+            is_closing,
+            room: room.map_or(-1, |room| room as i64),
+            ..DescribeRestoreResponse::default()
+        }
     }
 
     async fn may_have_members(&self) -> bool {
@@ -208,6 +290,9 @@ impl Tier {
         request: &DescribeRestoreRequest,
     ) -> Result<DescribeRestoreResponse, ApiError> {
         let topic_id = request.topic_id;
+        if request.is_before {
+            return Ok(self.state_before_restore(topic_id).await);
+        }
         if self.broker.metadata.image().restore_of(topic_id).is_none() {
             let _ = timeout(NODE_TIMEOUT, self.broker.catch_up()).await;
         }
@@ -226,11 +311,15 @@ impl Tier {
         if request.is_local {
             return Ok(all);
         }
+        let local = DescribeRestoreRequest {
+            is_local: true,
+            ..request.clone()
+        };
         let others = image
             .brokers()
             .values()
             .filter(|it| it.id != self.broker.id && !it.fenced);
-        let answers = join_all(others.map(|node| self.ask_about_restore(node.id, topic_id))).await;
+        let answers = join_all(others.map(|node| self.ask_about_restore(node.id, &local))).await;
         for part in answers.into_iter().flatten() {
             // A client may use the topic on any node as soon as the command has ended.
             all.is_complete &= part.is_complete;
@@ -264,12 +353,8 @@ impl Tier {
     async fn ask_about_restore(
         &self,
         node: BrokerId,
-        topic_id: TopicId,
+        request: &DescribeRestoreRequest,
     ) -> Option<DescribeRestoreResponse> {
-        let request = DescribeRestoreRequest {
-            topic_id,
-            is_local: true,
-        };
         let asking = async {
             let connection = self
                 .broker
@@ -277,7 +362,7 @@ impl Tier {
                 .connection(node, Purpose::Repair)
                 .await
                 .ok()?;
-            connection.send_version(&request, VERSION).await.ok()
+            connection.send_version(request, VERSION).await.ok()
         };
         let response = timeout(NODE_TIMEOUT, asking).await.ok().flatten();
         response.filter(|response| response.error_code == 0)

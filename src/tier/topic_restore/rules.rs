@@ -1,6 +1,7 @@
 //! Decides whether a topic may be restored, and with which configs. Pure.
 
 use klamm_base::config::{Overrides, TopicConfig};
+use klamm_base::coordinator_topics;
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::{MetadataImage, ResourceType};
 use klamm_base::own_topics;
@@ -26,13 +27,30 @@ pub(super) fn check_names(
         ));
     }
     let (source, name) = (&request.source, &request.name);
+    let has_new_option = request.is_latest || request.replaces || request.accepts_missing;
+    if has_new_option && image.klamm_version() < 4 {
+        return Err(refused(
+            "--latest, --replace and --accept-missing need this version of klamm on all nodes."
+                .into(),
+        ));
+    }
     for topic in [source, name] {
         validate_topic_name(topic)?;
-        if own_topics::is_own(topic, registry_topic) {
+        if coordinator_topics::content(topic).is_some() {
             return Err(refused(format!(
-                "Topic {topic} has the state of the cluster. Only `klamm cluster recover --from-bucket` restores it."
+                "Topic {topic} has the state of the cluster. Only `klamm backup restore` restores it."
             )));
         }
+    }
+    if own_topics::is_own(name, registry_topic)
+        && (name != source
+            || image
+                .topic(name)
+                .is_some_and(|it| !image.is_being_restored(it.id)))
+    {
+        return Err(refused(format!(
+            "Topic {name} has the schemas of the cluster, and is not replaced. Restore the backup beside it, with --as NAME."
+        )));
     }
     let Some(topic) = image.topic(name) else {
         return Ok(None);
@@ -42,11 +60,12 @@ pub(super) fn check_names(
         .filter(|it| *it.source == **source);
     let remark = match earlier {
         Some(restore) if !restore.is_complete() => return Ok(Some(topic.id)),
+        _ if request.replaces => return Ok(None),
         Some(_) => ", and its restore is complete",
         None => "",
     };
     let message = format!(
-        "Topic {name} already exists{remark}. To restore the backup beside it, choose another name with --as NAME."
+        "Topic {name} already exists{remark}. To put the backup in its place, add --replace; the present topic can then be restored in turn. To restore the backup beside it, choose another name with --as NAME."
     );
     Err(ApiError::new(ErrorCode::TopicAlreadyExists, message))
 }
@@ -58,8 +77,7 @@ pub(super) fn own_configs(image: &MetadataImage, topic: &str) -> Overrides {
 }
 
 /// The configs of the new topic. Throttles name replicas that it does not have.
-pub(super) fn new_configs(backup: &MetadataImage, request: &RestoreTopicRequest) -> Overrides {
-    let mut configs = own_configs(backup, &request.source);
+pub(super) fn new_configs(mut configs: Overrides, request: &RestoreTopicRequest) -> Overrides {
     configs.retain(|key, _| !key.ends_with(".replication.throttled.replicas"));
     configs.extend(
         request

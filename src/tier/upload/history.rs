@@ -81,9 +81,6 @@ pub fn rebuild(summary: &ManifestSummary, found: &[Entry], held_below: i64) -> O
         complete_ms: summary.complete_ms,
         entries,
         unmarked: Default::default(),
-        // Unknown, so a restore must look at the markers.
-        commits_to: summary.end + 1,
-        purged_to: if summary.is_compacted { summary.end } else { 0 },
         origin: None,
     };
     (manifest.summary(summary.name) == *summary).then_some(manifest)

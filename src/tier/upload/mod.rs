@@ -4,6 +4,7 @@
 //! Invariants: a partition has one job at a time, and the parts of all jobs fit into [`PART_MEMORY`], unless a
 //! single batch is larger than a part.
 
+mod closed;
 mod commits;
 mod coverage;
 mod cutter;
@@ -290,6 +291,7 @@ impl Tier {
             coverage: led.coverage.clone(),
             oldest: self.oldest_uploads(folder, led),
             sweep: led.sweep,
+            is_closed: false,
         };
         let has_work = job.must_list || led.has_work(job.at);
         let done = Done {

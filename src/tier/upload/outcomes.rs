@@ -20,8 +20,6 @@ pub struct Outcomes {
     marked: HashSet<ProducerId>,
     /// What `open` was at the end of the upload.
     unmarked: HashMap<ProducerId, (Offset, ProducerEpoch)>,
-    /// The offset after the last commit marker in the upload.
-    commits_to: Offset,
 }
 
 /// How an upload changes what its manifest knows about transactions.
@@ -29,14 +27,12 @@ pub struct Outcomes {
 pub struct Markers {
     marked: HashSet<ProducerId>,
     unmarked: Vec<(ProducerId, Unmarked)>,
-    commits_to: Offset,
 }
 
 impl Markers {
     pub fn apply_to(self, manifest: &mut Manifest) {
         manifest.unmarked.retain(|id, _| !self.marked.contains(id));
         manifest.unmarked.extend(self.unmarked);
-        manifest.commits_to = manifest.commits_to.max(self.commits_to);
     }
 }
 
@@ -53,10 +49,6 @@ impl Outcomes {
         } else if header.is_control() {
             self.unmarked.remove(&header.producer_id);
             self.marked.insert(header.producer_id);
-            let marker = marker_of(header, batch.body()).unwrap_or_default();
-            if marker.is_some_and(|it| it.marker.result == TransactionResult::Commit) {
-                self.commits_to = header.next_offset();
-            }
         }
         self.add_later(batch);
     }
@@ -122,7 +114,6 @@ impl Outcomes {
         let markers = Markers {
             unmarked: unmarked.collect(),
             marked: self.marked,
-            commits_to: self.commits_to,
         };
         (self.aborted, markers)
     }

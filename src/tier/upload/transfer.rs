@@ -68,10 +68,7 @@ impl Job {
         let before_ms = self.time_before_change(draft);
         self.flush(state).await?;
         let earlier = draft.manifest.clone().filter(|_| !draft.due.replaces);
-        let mut manifest = earlier.unwrap_or_else(|| Manifest {
-            purged_to: state.purged_to,
-            ..Manifest::empty_at(state.local_start)
-        });
+        let mut manifest = earlier.unwrap_or_else(|| Manifest::empty_at(state.local_start));
         if manifest.end < state.local_start {
             // The review has closed a gap after records that are not deleted.
             manifest.remove_before(state.local_start);
@@ -130,6 +127,9 @@ impl Job {
     /// Otherwise, a power failure could leave a log that is shorter than its uploads, or that lacks the markers
     /// of their transactions.
     async fn flush(&self, state: &UploadState) -> Result<(), JobError> {
+        if self.is_closed {
+            return Ok(());
+        }
         let (deadline, mut durable_end) = (Instant::now() + FLUSH_TIMEOUT, state.durable_end);
         if durable_end < state.high_watermark {
             let partition = self.partition.clone();

@@ -1,6 +1,6 @@
 //! What an operator does with the backup: restores it, and looks into the bucket.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -20,7 +20,6 @@ use klamm_base::ids::BrokerId;
 use klamm_base::time::Clock;
 use klamm_tier::format::manifest::Manifest;
 use klamm_tier::format::names::{Folder, Kind, Object};
-use klamm_tier::format::snapshot::Snapshot;
 use klamm_tier::restore::{self, Target, Wish};
 use klamm_tier::store::Objects;
 
@@ -47,14 +46,14 @@ async fn dry_run(cluster: &Cluster) -> Result<restore::Plan, String> {
         return Err(format!("{missing} is missing"));
     }
     let known = admin::assignment(&cluster.operator.wire.view.metadata.borrow());
-    let is_absent = |(topic, _): &&(String, i32)| plan.snapshot.image.topic(topic).is_none();
+    let is_absent = |(topic, _): &&(String, i32)| plan.basis.snapshot.image.topic(topic).is_none();
     match known.keys().find(is_absent) {
         Some((topic, _)) => Err(format!("the snapshot lacks {topic}")),
         None => Ok(plan),
     }
 }
 
-/// The disk of node 1 after `klamm cluster recover --from-bucket`. The command itself would use the real disk.
+/// The disk of node 1 after `klamm backup restore`. The command itself would use the real disk.
 async fn restored_disk(cluster: &Cluster) -> Result<(SimulatedDisk, Restore), String> {
     let (plan, disk) = (dry_run(cluster).await?, SimulatedDisk::default());
     disk.set_now(Clock::system().wall_ms());
@@ -63,18 +62,33 @@ async fn restored_disk(cluster: &Cluster) -> Result<(SimulatedDisk, Restore), St
         dir: data_dirs()[0].as_path().into(),
         node_id: 1,
         now: Clock::system().wall_ms(),
+        min_free_bytes: 0,
     };
     let (objects, complete) = (objects_of(&cluster.bucket), complete_time(cluster, &plan));
-    let compacted = plan
-        .partitions
-        .iter()
-        .find(|it| *it.name.topic == *Topic::Compacted.name());
+    // From the restore point itself, and not from what the restore has made of it.
+    let mut ends = BTreeMap::new();
+    if let Some((_, snapshot)) = &plan.basis.point {
+        for partition in cluster
+            .plan
+            .topics()
+            .into_iter()
+            .flat_map(Topic::partitions)
+        {
+            let folder = snapshot
+                .image
+                .topic(partition.0.name())
+                .map(|topic| Folder {
+                    topic_id: topic.id,
+                    partition: partition.1,
+                });
+            let saved = folder.and_then(|it| snapshot.point.as_ref()?.partitions.get(&it));
+            ends.extend(saved.map(|it| (partition, it.end)));
+        }
+    }
     let restore = Restore {
         time: cluster.operator.recorder.now(),
         complete,
-        left_out: compacted
-            .filter(|it| it.uploaded_end > it.end)
-            .map(|it| it.end),
+        ends,
     };
     let written = restore::write(objects, Arc::new(plan), target, Arc::new(drop)).await;
     written
@@ -164,7 +178,7 @@ pub async fn replace_cluster(cluster: &mut Cluster) -> Result<(), String> {
     cluster.start_all().await?;
     let patience = cluster.patience.clone();
     let line = format!(
-        "klamm cluster bucket --take-over --yes {}",
+        "klamm backup take-over --yes --accept-loss {}",
         cluster.options()
     );
     let take_over = async || succeeds(line.clone()).await;
@@ -213,8 +227,6 @@ fn check_tidy(cluster: &Cluster, plan: &restore::Plan) -> Result<(), String> {
         cluster.bucket.objects(),
         cluster.operator.recorder.history(),
     );
-    let point = plan.point_name.and_then(|name| objects.get(&name.path()));
-    let point = point.map(|bytes| Snapshot::decode(bytes).expect("the plan has read it"));
     for partition in &plan.partitions {
         let (Folder { topic_id, .. }, name) = (partition.folder, &partition.name);
         let is_own = |topic: Topic, index| *topic.name() == *name.topic && index == name.partition;
@@ -226,14 +238,8 @@ fn check_tidy(cluster: &Cluster, plan: &restore::Plan) -> Result<(), String> {
                 partition.end, reading.end
             ));
         }
-        // A snapshot during the uploads of a restore point counts as the later one, but has earlier uploads.
-        let uploads = [Some(&plan.snapshot), point.as_ref()]
-            .into_iter()
-            .filter_map(|snapshot| {
-                let topic = snapshot?.image.topic_by_id(topic_id)?;
-                topic.partition(name.partition)?.uploads()
-            });
-        let uploads = uploads.max_by_key(|it| it.sequence);
+        let topic = plan.basis.snapshot.image.topic_by_id(topic_id);
+        let uploads = topic.and_then(|it| it.partition(name.partition)?.uploads());
         let uploads = uploads.map(|it| (**it).clone()).unwrap_or_default();
         let mut named = BTreeSet::new();
         let manifest = uploads.manifest.iter();

@@ -62,6 +62,7 @@ pub struct History {
     /// One for each [`Event::Restored`].
     pub restores: Vec<Restore>,
     pub restore_points: Vec<RestorePoint>,
+    pub undone_deletions: Vec<UndoneDeletion>,
     /// The records in any object at the end of the run, if the bucket was read.
     pub in_bucket: Option<BTreeSet<RecordId>>,
     /// Of the producer of each partition, and of each transactional producer.
@@ -198,13 +199,21 @@ pub struct Rehearsal {
     pub readings: Vec<Reading>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Restore {
     pub time: Time,
     /// The restore says that it has all that was acknowledged before this time.
     pub complete: Time,
-    /// It says that it leaves out the uploads of the compacted topic from this offset on.
-    pub left_out: Option<Offset>,
+    /// Where the partitions ended in its restore point. Empty if the bucket had none.
+    pub ends: BTreeMap<Partition, Offset>,
+}
+
+/// A partition whose topic was deleted and restored in a healthy cluster.
+#[derive(Clone, Debug)]
+pub struct UndoneDeletion {
+    /// What was committed at the deletion, and in the transaction that was open then.
+    pub acknowledged: Vec<(Offset, RecordId)>,
+    pub restored: Reading,
 }
 
 /// What a restore would have returned at some time of the run.

@@ -24,6 +24,7 @@ mod bucket;
 mod clients;
 mod cluster;
 mod commands;
+mod deletion;
 mod expected;
 mod generator;
 mod history;

@@ -16,7 +16,7 @@ use super::plan::Topic;
 use klamm_protocol::record::control::TransactionResult;
 use klamm_storage::transaction_marker::marker_of;
 use klamm_tier::format::names::{SNAPSHOTS, SnapshotKind, SnapshotName};
-use klamm_tier::restore::{self, Plan, PlannedPartition, Wish};
+use klamm_tier::restore::{self, GroupLogs, Plan, PlannedPartition, Wish};
 use klamm_tier::store::Objects;
 
 /// Nothing deletes or replaces their records.
@@ -56,7 +56,7 @@ async fn read(
     );
     let planning = restore::plan(objects.clone(), wish, Arc::new(drop));
     let plan = planning.await.map_err(|error| error.to_string())?;
-    let Some(name) = plan.point_name else {
+    let Some(name) = plan.basis.point_name() else {
         return Ok(None);
     };
     if let Some(missing) = plan.partitions.iter().find_map(|it| it.missing.first()) {
@@ -71,13 +71,14 @@ async fn read(
     let is_input = |it: &&PlannedPartition| {
         *it.name.topic == *COMMITTED.0.name() && it.name.partition == COMMITTED.1
     };
+    let input_end = plan.partitions.iter().find(is_input).map_or(0, |it| it.end);
     Ok(Some(RestorePoint {
         name: name.path(),
         is_partial: name.kind == SnapshotKind::Partial,
         complete: complete_time(cluster, &plan),
         committed,
-        offsets: offsets(&objects, &plan).await?,
-        input_end: plan.partitions.iter().find(is_input).map_or(0, |it| it.end),
+        offsets: offsets(&objects, &plan, input_end).await?,
+        input_end,
     }))
 }
 
@@ -115,16 +116,25 @@ async fn committed_records(
     }
 }
 
-async fn offsets(objects: &Objects, plan: &Plan) -> Result<Vec<(Register, i64)>, String> {
-    let found = plan.group_positions(objects, COMMITTED.0.name()).await;
-    let found = found.map_err(|error| error.to_string())?;
+async fn offsets(
+    objects: &Objects,
+    plan: &Plan,
+    input_end: i64,
+) -> Result<Vec<(Register, i64)>, String> {
+    let input = plan.basis.snapshot.image.topic(COMMITTED.0.name());
+    let reading = async {
+        let logs = GroupLogs::plan(objects, &plan.basis, &plan.wish).await?;
+        logs.positions(objects, &input.iter().map(|it| it.id).collect())
+            .await
+    };
+    let found = reading.await.map_err(|error| error.to_string())?;
     let groups = VERSIONS.map(|it| (id_of(it), Register::TransactionalOffset(it)));
     let groups = groups
         .into_iter()
         .chain([(APPLICATION, Register::ProcessedOffset)]);
     let of_group = |(group, register): (&str, Register)| {
-        let own = found.iter().find(|it| it.group == group);
-        (register, own.map_or(-1, |it| it.offset))
+        let own = found.iter().find(|(_, it)| it.group == group);
+        (register, own.map_or(-1, |(_, it)| it.offset.min(input_end)))
     };
     Ok(groups.map(of_group).collect())
 }

@@ -7,6 +7,7 @@ use tracing::info;
 use super::backup::inspect_bucket;
 use super::clients::client::Recorder;
 use super::cluster::Cluster;
+use super::deletion::undo_deletions;
 use super::inspection::Topics;
 use super::judge::judge;
 use super::judge::link::judge_links;
@@ -57,6 +58,7 @@ async fn run_alone(site: &mut Site, steps: &[Step]) -> Result<(), String> {
     if site.cluster.plan.has_bucket() {
         inspect_bucket(&site.cluster).await?;
         restore_points::inspect(&site.cluster).await?;
+        undo_deletions(&site.cluster).await?;
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ keys! {
 
         /// Time between two restore points. A restore can lose the records written after the newest
         /// one. If uploads fail or fall behind, that is more than one interval.
-        "remote.copy.interval.ms" = "3600000" => copy_interval_ms: i64 { millis, at_least(100), cluster_wide }
+        "remote.copy.interval.ms" = "900000" => copy_interval_ms: i64 { millis, at_least(100), cluster_wide }
 
         /// Time that the bucket keeps a restore point after a newer one is taken. Until then,
         /// records and topics that were deleted since can be restored from it.

@@ -20,6 +20,7 @@ use self::partition::{
     read_partition, read_partition_change, write_partition, write_partition_change,
 };
 use super::configs::{ConfigResource, ResourceType};
+use super::deleted_topics::DeletedTopic;
 use super::record::MetadataRecord;
 use super::restores::TopicRestore;
 use super::uploads::Claim;
@@ -54,7 +55,11 @@ mod kind {
     pub const BUCKET_CLAIM: u64 = 26;
     pub const DELETED_UPLOADS: u64 = 27;
     pub const TOPIC_RESTORE: u64 = 28;
+    pub const DELETED_TOPIC: u64 = 29;
 }
+
+/// The tagged field of BucketClaim.
+const KNOWN_SNAPSHOT: u64 = 0;
 
 /// All types are still at their first version.
 const VERSION: u64 = 0;
@@ -110,11 +115,16 @@ impl MetadataRecord {
             Self::TopicRestore { topic_id, restore } => framed(kind::TOPIC_RESTORE, &|w| {
                 w.uuid(*topic_id);
                 restore.write(w);
-                w.tagged(&[]);
             }),
             Self::BucketClaim(claim) => framed(kind::BUCKET_CLAIM, &|w| {
                 w.str(&claim.cluster_id);
                 w.uuid(claim.token);
+                let known = claim.known_snapshot;
+                w.tagged(&[(KNOWN_SNAPSHOT, known > 0, &|w| w.uvarint(known))]);
+            }),
+            Self::DeletedTopic { topic_id, topic } => framed(kind::DELETED_TOPIC, &|w| {
+                w.uuid(*topic_id);
+                w.option(topic.as_deref(), |w, topic| topic.write(w));
                 w.tagged(&[]);
             }),
             Self::DeletedUploads {
@@ -252,7 +262,7 @@ impl MetadataRecord {
         let version = input.uvarint()?;
         let len = input.len(1)?;
         let r = &mut Reader::new(input.bytes(len)?);
-        if !(kind::CLAIM_CONTROLLER..=kind::TOPIC_RESTORE).contains(&kind) {
+        if !(kind::CLAIM_CONTROLLER..=kind::DELETED_TOPIC).contains(&kind) {
             return Err(DecodeError::UnknownType(kind));
         }
         if version != VERSION {
@@ -286,14 +296,27 @@ impl MetadataRecord {
                 };
                 return finish(r, record);
             }
-            kind::TOPIC_RESTORE => Self::TopicRestore {
+            kind::TOPIC_RESTORE => {
+                let record = Self::TopicRestore {
+                    topic_id: r.uuid()?,
+                    restore: Arc::new(TopicRestore::read(r)?),
+                };
+                return finish(r, record);
+            }
+            kind::BUCKET_CLAIM => {
+                let mut claim = Claim::new(r.text()?, r.uuid()?);
+                r.tagged(|tag, r| {
+                    if tag == KNOWN_SNAPSHOT {
+                        claim.known_snapshot = r.uvarint()?;
+                    }
+                    Ok(())
+                })?;
+                return finish(r, Self::BucketClaim(Arc::new(claim)));
+            }
+            kind::DELETED_TOPIC => Self::DeletedTopic {
                 topic_id: r.uuid()?,
-                restore: Arc::new(TopicRestore::read(r)?),
+                topic: r.option(DeletedTopic::read)?.map(Arc::new),
             },
-            kind::BUCKET_CLAIM => Self::BucketClaim(Arc::new(Claim {
-                cluster_id: r.text()?,
-                token: r.uuid()?,
-            })),
             kind::DELETED_UPLOADS => Self::DeletedUploads {
                 topic_id: r.uuid()?,
                 deleted_ms: r.option(Reader::i64)?,

@@ -42,13 +42,13 @@ pub mod describe {
 pub mod take {
     use super::*;
 
-    pub fn handle(cx: &Context, _: TakeBucketRequest) -> Reply<TakeBucketResponse> {
+    pub fn handle(cx: &Context, request: TakeBucketRequest) -> Reply<TakeBucketResponse> {
         let refused = |error: ApiError| TakeBucketResponse {
             error_code: error.code.code(),
             error_message: error.message.unwrap_or_default(),
         };
         let taken = match admit(cx) {
-            Ok(bucket) => bucket.take_over(cx.session.controller()),
+            Ok(bucket) => bucket.take_over(cx.session.controller(), request.accepts_loss),
             Err(code) => return Reply::Now(refused(code.into())),
         };
         Reply::alone(async move { taken.await.err().map(refused).unwrap_or_default() })
@@ -113,6 +113,9 @@ pub mod run {
                 if !session.may_quietly(Describe, Topic, &problem.topic) {
                     problem.topic.clear();
                 }
+            }
+            if let Some(outcome) = &mut response.outcome {
+                (outcome.kept_topics).retain(|topic| session.may_quietly(Describe, Topic, topic));
             }
             response
         })

@@ -7,7 +7,7 @@
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::restores::Restores;
-use klamm_base::metadata::access::AclOperation::Create;
+use klamm_base::metadata::access::AclOperation::{Create, Delete};
 use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_protocol::restores::{
@@ -26,6 +26,9 @@ pub mod begin {
         let admitted = admit(cx).and_then(|restores| {
             if !cx.session.may_on_cluster(Create) {
                 cx.session.check(Create, Topic, &request.name)?;
+            }
+            if request.replaces && !cx.session.may_on_cluster(Delete) {
+                cx.session.check(Delete, Topic, &request.name)?;
             }
             Ok(restores)
         });

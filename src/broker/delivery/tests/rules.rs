@@ -90,7 +90,7 @@ impl World {
             self.records.push(record.clone());
             self.coordinator.replay(POSITION, record);
         }
-        effects.replies.pop().unwrap().1
+        effects.replies.pop().unwrap().1.into()
     }
 
     fn epoch(&self) -> i32 {

@@ -264,7 +264,7 @@ fn attempt(
             let mut concern = concern(broker.id, &partition, damage, !others.is_empty(), &error);
             if bucket.has_failed() {
                 concern.advice = format!(
-                    "The repair continues by itself when the bucket can be read; `klamm cluster bucket` shows its state. Otherwise: {}",
+                    "The repair continues by itself when the bucket can be read; `klamm backup status` shows its state. Otherwise: {}",
                     concern.advice
                 );
             }

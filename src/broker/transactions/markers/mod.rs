@@ -209,6 +209,11 @@ async fn write_at_last(
                 return;
             }
             Err(ErrorCode::UnknownTopicOrPartition) if broker.membership.joined.is_set() => {
+                (broker.transactions.awaited_outcomes).note(
+                    &broker.metadata.image(),
+                    &partition.topic,
+                    end,
+                );
                 debug!(%partition, transactional_id = id, "the partition no longer exists, so it needs no marker");
                 return;
             }
@@ -253,7 +258,11 @@ impl Broker {
         partition: &TopicPartition,
         end: EndOfTransaction,
     ) -> Result<(), ErrorCode> {
-        let current = Leadership::of(&self.metadata.image(), partition);
+        let current = {
+            let image = self.metadata.image();
+            (self.transactions.awaited_outcomes).note(&image, &partition.topic, end);
+            Leadership::of(&image, partition)
+        };
         let (leader, leadership) = match current {
             Some((NO_LEADER, _)) => return Err(ErrorCode::LeaderNotAvailable),
             Some((leader, leadership)) if leader != self.id => (leader, leadership),

@@ -2,8 +2,6 @@
 //! [`klamm_controller::quorum::recovery`] decides; this file checks that no other node runs, and
 //! asks the user.
 
-mod bucket_report;
-mod from_bucket;
 mod text;
 
 use std::collections::BTreeSet;
@@ -20,7 +18,7 @@ use serde::Serialize;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use self::from_bucket::FromBucket;
+use crate::backup::restore;
 use crate::choice::is_confirmed;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note, print};
@@ -37,6 +35,15 @@ const LOOK_UP: Duration = Duration::from_secs(60);
 
 /// The options that choose a recovery from data directories.
 const FROM_DIRECTORIES: [&str; 2] = ["from_this_node", "new_cluster"];
+const OF_BUCKET: [&str; 7] = [
+    "at",
+    "latest",
+    "topics",
+    "accept_missing",
+    "if_empty",
+    "config",
+    "set",
+];
 
 #[derive(Args)]
 #[command(
@@ -45,26 +52,27 @@ const FROM_DIRECTORIES: [&str; 2] = ["from_this_node", "new_cluster"];
 
 After the loss of most voters: stop all remaining nodes, compare them with --dry-run, and recover from the one with the newest metadata. Start it, then the others that remain, and then empty nodes with --join in place of the lost ones.
 
-For a backup in a bucket: --from-bucket writes the data directory of one node into an empty directory, and only reads the bucket. It needs no confirmation, so a rehearsal is safe while the original cluster runs.
+For a backup in a bucket, see 'klamm backup restore'.
 
 For a backup of directories: restore the data directories of one node or of several, and give each with --data. The new cluster has another id and secret, and does not know the addresses of the original one.
 
 Examples:
   klamm cluster recover --from-this-node --data /var/lib/klamm --dry-run
   klamm cluster recover --from-this-node --data /var/lib/klamm --lost 2,3,5
-  klamm cluster recover --new-cluster --data restored/1 --data restored/2 --data restored/3
-  klamm cluster recover --from-bucket s3://bucket/klamm --data klamm-data
-  klamm cluster recover --from-bucket s3://bucket/klamm --data restored --at '2h ago' --topics orders"
+  klamm cluster recover --new-cluster --data restored/1 --data restored/2 --data restored/3"
 )]
 pub struct Recover {
     /// Continue the cluster after most of its voters are lost for good
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = OF_BUCKET)]
     from_this_node: bool,
     /// Turn a backup of data directories into a cluster of its own
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = OF_BUCKET)]
     new_cluster: bool,
+    /// The earlier name of 'klamm backup restore --from-bucket'
+    #[arg(long, value_name = "URL")]
+    from_bucket: Option<String>,
     #[command(flatten)]
-    bucket: FromBucket,
+    bucket: restore::Options,
     /// Data directory of a stopped node, or its `log.dirs` with commas; repeat it for further nodes
     #[arg(long, value_name = "DIR", required_unless_present_all = ["from_bucket", "dry_run"])]
     data: Vec<String>,
@@ -106,11 +114,8 @@ enum Found {
 
 impl Recover {
     pub async fn run(self, format: Format) -> Result {
-        if let Some(url) = self.bucket.url.clone() {
-            return self
-                .bucket
-                .run(&url, &self.data, self.dry_run, format)
-                .await;
+        if let Some(url) = &self.from_bucket {
+            return self.bucket.run(url, &self.data, self.dry_run, format).await;
         }
         let split = |dirs: &String| dirs.split(',').map(|dir| dir.trim().into()).collect();
         let nodes: Vec<Vec<PathBuf>> = self.data.iter().map(split).collect();

@@ -38,7 +38,7 @@ pub fn findings(report: &Report) -> String {
     text += "If the cluster ran on without the given nodes, its later topics, settings and records are lost, too.\n";
     if report.has_bucket {
         text += "The cluster has a backup. Its uploads count only as far as these nodes know of them, or have their records. \
-                 Compare with `klamm cluster recover --from-bucket URL --dry-run` first: the restore may keep more.\n";
+                 Compare with `klamm backup restore --from-bucket URL --dry-run` first: the restore may keep more.\n";
     }
     text
 }

@@ -22,9 +22,10 @@ use tracing::warn;
 
 use self::authority::{Authority, derive};
 use self::clients::Login;
-use super::{first_users, private};
+use super::first_users;
 use crate::connect::password::readable;
 use crate::connect::profile;
+use crate::private;
 use klamm_base::config::BrokerConfig;
 use klamm_base::disk::RealDisk;
 use klamm_base::metadata::MetadataRecord;
@@ -312,7 +313,7 @@ impl Prepared<'_> {
         let ca = self.security.dir.join(AUTHORITY);
         let is_first =
             !is_member && !has_returned && (*is_new || *is_wanted && !Path::new(&java).exists());
-        let is_outdated = is_first && !is_new && self.has_other_password(users);
+        let is_outdated = is_first && self.has_other_password(users);
         if is_first && !is_outdated {
             let login = |server| Login {
                 server,

@@ -89,7 +89,7 @@ impl Copy {
     async fn prepare(self, here: Arc<Client>) -> Result<Job> {
         let there = match self.to.is_empty() {
             true => here.clone(),
-            false => Arc::new(Client::new(self.to, here.options().clone())),
+            false => Arc::new(Client::of_one_cluster(self.to, here.options().clone())),
         };
         let source = existing_topic(&here, &self.source).await?;
         let name = self.target.unwrap_or_else(|| source.name.clone());

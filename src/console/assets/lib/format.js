@@ -41,6 +41,17 @@ export function localTime(ms) {
   return Number.isNaN(shifted) ? String(ms) : utc(Math.max(shifted, 0)).replace("T", " ").replace("Z", "");
 }
 
+/** The browser's offset from UTC at that time: `+02:00`. */
+export function zone(ms) {
+  const minutes = -new Date(Number(ms)).getTimezoneOffset();
+  if (Number.isNaN(minutes) || ms < 0) return "";
+  const [hours, rest] = [Math.floor(Math.abs(minutes) / 60), Math.abs(minutes) % 60];
+  return `${minutes < 0 ? "-" : "+"}${String(hours).padStart(2, "0")}:${String(rest).padStart(2, "0")}`;
+}
+
+/** The first `length` characters of the local time, and its zone. Commands read that as the same time. */
+export const zonedTime = (ms, length = 19) => (zone(ms) ? localTime(ms).slice(0, length) + zone(ms) : localTime(ms));
+
 /** Converts between a time in a link and the value of an input of the type `datetime-local`. */
 export const toInput = (time) =>
   Date.parse(time) >= 0 ? localTime(Date.parse(time)).slice(0, 19).replace(" ", "T") : "";

@@ -1,7 +1,7 @@
 // The records that a share group has given up.
 
 import { useFeed } from "../lib/feed.js";
-import { count, localTime, visible } from "../lib/format.js";
+import { count, visible, zonedTime } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
 import { link, messageLink } from "../lib/route.js";
 import { readOnly } from "../lib/session.js";
@@ -27,7 +27,7 @@ function Letters({ group, topic }) {
   const href = (it) => messageLink(topic, it.partition, it.offset);
   const header = (it, name) => visible(letterHeader(it, name) ?? "–");
   const columns = [
-    { title: "Time", cell: (it) => html`<a href=${href(it)}>${localTime(it.timestamp).slice(0, 19)}</a>` },
+    { title: "Time", cell: (it) => html`<a href=${href(it)}>${zonedTime(it.timestamp)}</a>` },
     {
       title: "From",
       extra: true,

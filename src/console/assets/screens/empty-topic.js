@@ -7,6 +7,7 @@ import { klamm } from "../lib/shell.js";
 import { Ask, Opener } from "../ui/dialog.js";
 import { Notice } from "../ui/states.js";
 import { toast } from "../ui/toast.js";
+import { Undo } from "../ui/undo.js";
 
 export function EmptyTopic({ topic: { name, partitions }, reload }) {
   async function action() {
@@ -21,7 +22,7 @@ export function EmptyTopic({ topic: { name, partitions }, reload }) {
     ${
       offline > 0
         ? html`<${Notice} tone="warn">The topic has ${plural(offline, "offline partition")}, so it cannot be emptied now.<//>`
-        : html`<p>All its messages are deleted: <b>${plural(sum(partitions.map((it) => it.end - it.start)), "message")}</b> now. They cannot be restored.</p>`
+        : html`<p>All its messages are deleted: <b>${plural(sum(partitions.map((it) => it.end - it.start)), "message")}</b> now.</p><${Undo} topic=${name} />`
     }
     <p>The topic keeps its partitions and settings, and offsets continue from the present end.</p>
   <//>`;

@@ -1,7 +1,7 @@
 // What the cluster did and why, and who changed what, in the words of `klamm cluster events`.
 
 import { api } from "../lib/api.js";
-import { localTime, visible } from "../lib/format.js";
+import { visible, zonedTime } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html } from "../lib/html.js";
 import { setQuery } from "../lib/route.js";
@@ -28,7 +28,7 @@ const COLUMNS = [
   {
     title: "Time",
     wrap: true,
-    cell: (it) => html`<${State} tone=${toneOf(it)}>${localTime(it.time).slice(0, 19)}<//>`,
+    cell: (it) => html`<${State} tone=${toneOf(it)}>${zonedTime(it.time)}<//>`,
   },
   { title: "About", wrap: true, cell: (it) => visible(it.subjects) },
   { title: "Event", main: true, wrap: true, cell: (it) => visible(it.message) },

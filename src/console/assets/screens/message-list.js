@@ -2,7 +2,7 @@
 
 import { downloadMessages } from "../lib/download.js";
 import { idOf, offsetsIn } from "../lib/feed.js";
-import { count, localTime, plural, size, utc, visible } from "../lib/format.js";
+import { count, localTime, plural, size, utc, visible, zone } from "../lib/format.js";
 import { useAction } from "../lib/hooks.js";
 import { Component, classes, html, useEffect, useState } from "../lib/html.js";
 import { messageLink } from "../lib/route.js";
@@ -71,7 +71,7 @@ export function MessageTable({ feed, found, open, onOpen }) {
       : html`<${Row} key=${idOf(row)} topic=${feed.topic} message=${row} found=${found} isOpen=${idOf(row) === open} onOpen=${onOpen} />`;
   return html`<table class="messages" aria-label="Messages">
     <thead><tr>
-      <th scope="col">Time</th>
+      <th scope="col">Time <span class="muted">${zone(Date.now())}</span></th>
       <th scope="col" class="number place">Partition</th>
       <th scope="col" class="number place">Offset</th>
       <${Headings} title="Key" paths=${feed.query.columns[0]} kind="key" />

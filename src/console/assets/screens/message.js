@@ -1,7 +1,7 @@
 // One message, complete, beside the list.
 
 import { api, path } from "../lib/api.js";
-import { count, localTime, size, utc, visible } from "../lib/format.js";
+import { count, size, utc, visible, zonedTime } from "../lib/format.js";
 import { useKeys, useLoad } from "../lib/hooks.js";
 import { html, useState } from "../lib/html.js";
 import { isJson, readable } from "../lib/json.js";
@@ -85,7 +85,7 @@ function Body({ topic, message, view, found }) {
   return html`
     <dl class="pairs">
       <dt>Partition</dt><dd>${message.partition}</dd>
-      <dt>Time</dt><dd title=${utc(timestamp)}>${localTime(timestamp)} <span class="muted extra">${timestamp}</span></dd>
+      <dt>Time</dt><dd title=${utc(timestamp)}>${zonedTime(timestamp, 23)} <span class="muted extra">${timestamp}</span></dd>
       ${(transactional || compression) && html`<dt>Batch</dt><dd>${[compression, transactional && "transactional"].filter(Boolean).join(", ")}</dd>`}
       ${origin.every(Boolean) && html`<dt>Dead letter of</dt><dd><a href=${messageLink(...origin)}>${origin[0]}, partition ${origin[1]}, offset ${origin[2]}</a></dd>`}
     </dl>

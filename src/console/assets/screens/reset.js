@@ -1,7 +1,7 @@
 // Resets the offsets of a group after a preview, or skips one message.
 
 import { api, path, readMessages } from "../lib/api.js";
-import { count, fromInput, localTime, plural, sum, toInput } from "../lib/format.js";
+import { count, fromInput, plural, sum, toInput, zone, zonedTime } from "../lib/format.js";
 import { useForm, useLoad } from "../lib/hooks.js";
 import { html, useState } from "../lib/html.js";
 import { messageLink } from "../lib/route.js";
@@ -91,7 +91,7 @@ export function Skip({ group, row, onDone, onClose }) {
       message &&
       html`<dl class="pairs">
         <dt>Message</dt><dd><a href=${messageLink(topic, partition, message.offset)}>${topic}, partition ${partition}, offset ${message.offset}</a></dd>
-        <dt>Time</dt><dd>${localTime(message.timestamp)}</dd>
+        <dt>Time</dt><dd>${zonedTime(message.timestamp, 23)}</dd>
         <dt>Key</dt><dd class="mono"><${Preview} datum=${message.key} /></dd>
         <dt>Value</dt><dd class="mono"><${Preview} datum=${message.value} /></dd>
       </dl>
@@ -161,7 +161,7 @@ export function Reset({ group, query, reload }) {
         onInput=${(event) => set({ topic: event.target.value, partition: "" })} />
       <${Field} label="Partition" control=${Select} options=${choices("All partitions", partitions, values.topic && values.partition)} disabled=${!values.topic} ...${bind("partition")} />
       <${Field} label="Move to" control=${Select} options=${TARGETS} ...${bind("kind")} />
-      ${values.kind === "time" && html`<${Field} label="Time" type="datetime-local" step="1" ...${bind("time")} />`}
+      ${values.kind === "time" && html`<${Field} label="Time" hint="In your time zone, UTC${zone(Date.now())}" type="datetime-local" step="1" ...${bind("time")} />`}
       ${values.kind === "offset" && html`<${Field} label="Offset" type="number" min="0" ...${bind("number")} />`}
       ${values.kind === "shift" && html`<${Field} label="Messages" type="number" placeholder="-100 goes back" ...${bind("number")} />`}
     </div><//>

@@ -11,6 +11,7 @@ import { Ask, Opener } from "../ui/dialog.js";
 import { Card, Content } from "../ui/page.js";
 import { Badge, Failure, Loaded, Notice } from "../ui/states.js";
 import { toast } from "../ui/toast.js";
+import { Undo } from "../ui/undo.js";
 import { EmptyTopic } from "./empty-topic.js";
 
 /** The keys that people change most often. */
@@ -88,7 +89,7 @@ function Save({ topic, settings, changes, onChange, onSaved, onClose }) {
     <ul class="findings">${settings.filter((it) => it.name in changes).map(line)}</ul>
     <${UnitQuestions} pairs=${unclear} onAnswer=${onChange} />
     <${Failure} error=${preview.error} retry=${preview.reload} />
-    ${warning && html`<${Notice} tone="warn"><b>${sentence(warning)}.</b><//>`}
+    ${warning && html`<${Notice} tone="warn"><b>${sentence(warning)}.</b><//><${Undo} topic=${topic} />`}
   <//>`;
 }
 
@@ -105,7 +106,8 @@ function Delete({ topic }) {
     close,
   ) => html`<${Ask} title="Delete topic ${topic.name}?" verb="Delete topic" danger typed=${topic.name}
     command=${klamm("topic delete", [topic.name])} action=${action} onClose=${close}>
-    <p>All its messages are deleted: <b>${messages}</b> now${offline}. They cannot be restored.</p>
+    <p>All its messages are deleted: <b>${messages}</b> now${offline}.</p>
+    <${Undo} topic=${topic.name} deletesTopic />
   <//>`;
   return html`<${Opener} changes kind="risky" icon="trash" dialog=${dialog}>Delete topic<//>`;
 }

@@ -1,7 +1,7 @@
 // A subject: its versions, their differences, and what uses them.
 
 import { api, path, registry } from "../lib/api.js";
-import { localTime, plural, visible, words } from "../lib/format.js";
+import { plural, visible, words, zonedTime } from "../lib/format.js";
 import { useForm, useLoad } from "../lib/hooks.js";
 import { html } from "../lib/html.js";
 import { go, link, setQuery } from "../lib/route.js";
@@ -63,7 +63,7 @@ function Uses({ name, schema }) {
     all.length > 0 && html`<dt>${title}</dt><dd>${all.map((it) => html`<div>${it}</div>`)}</dd>`;
   return html`<${Card} title="Version ${schema.version}" padded><dl class="pairs">
     <dt>Id</dt><dd>${schema.id}</dd>
-    ${schema.ts > 0 && html`<dt>Registered</dt><dd>${localTime(schema.ts).slice(0, 16)}</dd>`}
+    ${schema.ts > 0 && html`<dt>Registered</dt><dd>${zonedTime(schema.ts, 16)}</dd>`}
     ${list(
       "Topics",
       topics?.map((it) => html`<a href=${link(["topics", it.name])}>${it.name}</a>`),

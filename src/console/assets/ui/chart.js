@@ -1,6 +1,6 @@
 // A chart of one number over time.
 
-import { compact, localTime } from "../lib/format.js";
+import { compact, localTime, zonedTime } from "../lib/format.js";
 import { html, useState } from "../lib/html.js";
 
 /** A round number above all values, whose half is round, too. */
@@ -43,7 +43,7 @@ export function Chart({ label, points, format, shortest = 1 }) {
       ${
         pointer !== null &&
         html`<div class="tip" style=${{ left: `${x}%`, translate: `${-x}% 0` }}>
-        <b>${format(shown[1])}</b> ${localTime(shown[0]).slice(5, 19)}
+        <b>${format(shown[1])}</b> ${zonedTime(shown[0]).slice(5)}
       </div>`
       }
     </div>

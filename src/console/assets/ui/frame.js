@@ -20,6 +20,7 @@ const SECTIONS = [
   { part: "schemas", icon: "schemas", name: "Schemas", key: "s", also: "new-schema" },
   { part: "users", icon: "users", name: "Users", key: "u" },
   { part: "acls", icon: "acls", name: "ACLs", key: "a" },
+  { part: "backup", icon: "backup", name: "Backup", key: "b" },
   { part: "events", icon: "events", name: "Events", key: "e" },
 ];
 const MODIFIER = /Mac|iPhone|iPad/.test(navigator.platform) ? "⌘" : "Ctrl";

@@ -30,6 +30,9 @@ use klamm_base::metadata::{
 /// Dynamic keys that name files on the machines of the original cluster.
 const FILES: [&str; 2] = ["ssl.keystore.", "ssl.truststore."];
 
+/// The file that marks the directory of a temporary broker.
+pub const TEMPORARY: &str = ".klamm-temporary";
+
 const MARKER: &[u8] = b"--from-bucket\n";
 /// The file in which a restore notes what it writes.
 pub const PROGRESS: &str = "restoring";
@@ -57,7 +60,7 @@ pub fn check_unused(disk: &dyn Disk, dir: &Path) -> Result<(), RecoveryError> {
         .iter()
         .all(|it| it.name.starts_with(RECOVERING));
     let is_unused = |name: &str| {
-        ["lost+found", ".DS_Store"].contains(&name)
+        ["lost+found", ".DS_Store", TEMPORARY].contains(&name)
             || (name == METADATA_DIR && is_before_marker && marker.is_none())
     };
     // The last step replaces the marker with that of an ordinary recovery.

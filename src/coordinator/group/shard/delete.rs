@@ -12,7 +12,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::GroupShard;
 use super::group::Group;
 use crate::group::record::Record;
-use crate::group::request::{DeletedTopic, GroupResponse};
+use crate::group::request::DeletedTopic;
+use crate::positions::{GroupPosition, RemovedPositions};
 use crate::shard::{At, Effects, RequestId, Write};
 use klamm_base::ErrorCode;
 use klamm_base::events::{Actor, Event, Kind};
@@ -174,12 +175,26 @@ impl GroupShard {
         let tombstones = gone
             .map(|(group, topic, partition, _)| Record::offset_tombstone(group, topic, partition));
         let records: Vec<_> = tombstones.collect();
+        let mut removed = RemovedPositions::new();
+        for (group, topic, partition, committed) in self.offsets.committed().iter() {
+            if !is_gone(topic, committed.value.topic_id) {
+                continue;
+            }
+            let position = GroupPosition {
+                group: group.to_string(),
+                is_share: false,
+                partition,
+                offset: committed.value.offset,
+                metadata: committed.value.metadata.to_string(),
+            };
+            removed.extend(ids[topic].iter().map(|id| (*id, position.clone())));
+        }
         if !records.is_empty() {
             self.schedule_expiry_check(at);
         }
         Effects {
             write: Write::Records(records),
-            replies: vec![(id, GroupResponse::Done(()))],
+            replies: vec![(id, removed.into())],
         }
     }
 }

@@ -467,10 +467,12 @@ async fn heartbeats_succeed_while_the_group_is_loading() {
         it.group_max_size = 1;
         it.offsets_topic_num_partitions = 4;
     }));
-    coordinator.on_topics_deleted(vec![DeletedTopic {
-        id: Uuid::from_u128(1),
-        name: text("t"),
-    }]);
+    coordinator
+        .on_topics_deleted(vec![DeletedTopic {
+            id: Uuid::from_u128(1),
+            name: text("t"),
+        }])
+        .await;
     assert_eq!(
         coordinator
             .fetch_offsets(9, fetch("g", "t"), false)
@@ -510,17 +512,24 @@ async fn offsets_are_deleted_with_their_topic() {
             .await;
     }
     // An earlier, deleted topic with the same name.
-    coordinator.on_topics_deleted(vec![DeletedTopic {
-        id: Uuid::from_u128(9),
-        name: text("t"),
-    }]);
+    coordinator
+        .on_topics_deleted(vec![DeletedTopic {
+            id: Uuid::from_u128(9),
+            name: text("t"),
+        }])
+        .await;
     assert_eq!(committed(&coordinator, "g", "t").await, 1);
     // Both at the same time.
     let deleted = [1, 9].map(|id| DeletedTopic {
         id: Uuid::from_u128(id),
         name: text("t"),
     });
-    coordinator.on_topics_deleted(deleted.to_vec());
+    let removed = coordinator.on_topics_deleted(deleted.to_vec()).await;
+    assert!(
+        removed
+            .iter()
+            .any(|(id, it)| id.as_u128() == 1 && it.group == "g" && it.offset == 1)
+    );
     for group in ["g", "h"] {
         assert_eq!(
             (

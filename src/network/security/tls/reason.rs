@@ -21,6 +21,32 @@ pub fn of_io(error: &io::Error) -> Option<String> {
     Some(of(inner))
 }
 
+/// Whether the same handshake would fail again: a certificate is rejected, or the other side has no TLS.
+pub fn is_lasting(error: &io::Error) -> bool {
+    use AlertDescription::*;
+    match error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<Error>())
+    {
+        Some(Error::AlertReceived(alert)) => matches!(
+            alert,
+            BadCertificate
+                | UnsupportedCertificate
+                | CertificateRevoked
+                | CertificateExpired
+                | CertificateUnknown
+                | UnknownCA
+                | CertificateRequired
+        ),
+        Some(
+            Error::InvalidCertificate(_)
+            | Error::NoCertificatesPresented
+            | Error::InvalidMessage(_),
+        ) => true,
+        _ => false,
+    }
+}
+
 /// rustls's own texts contain names of Rust types, so they are not used.
 fn of(error: &Error) -> String {
     match error {

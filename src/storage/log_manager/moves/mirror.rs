@@ -112,7 +112,11 @@ impl Mirror {
         let (directory, bytes) = (&self.home.directory, self.missing(view));
         directory.check_online()?;
         let (disk, path) = (&**directory.disk(), directory.path());
-        if bytes > 0 && !directory.room.fits(bytes, disk, path) {
+        if directory
+            .room
+            .in_background(disk, path)
+            .is_some_and(|room| room < bytes)
+        {
             let path = path.to_owned();
             return Err(MoveError::NoRoom { path, bytes });
         }

@@ -144,6 +144,42 @@ pub(super) fn of_azure(
     let mut settings = Settings::of(variables, "AZURE_");
     let identity = variables.iter().find(|it| it.0 == "IDENTITY_ENDPOINT");
     settings.set(Key::MsiEndpoint, identity.map(|it| &*it.1));
+    // The variables of Azure's own command. The library knows other names.
+    let variable = |name: &str| variables.iter().find(|it| it.0 == name).map(|it| &*it.1);
+    let connection = variable("AZURE_STORAGE_CONNECTION_STRING").unwrap_or_default();
+    let part = |name: &str| {
+        let mut parts = connection
+            .split(';')
+            .filter_map(|part| part.trim().split_once('='));
+        parts
+            .find(|(key, _)| key.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value)
+    };
+    let of_suffix = part("AccountName").zip(part("EndpointSuffix"));
+    let of_suffix = of_suffix.map(|(account, suffix)| format!("https://{account}.blob.{suffix}"));
+    let others = [
+        (
+            Key::AccountName,
+            given(variable("AZURE_STORAGE_ACCOUNT")).or(part("AccountName")),
+        ),
+        (
+            Key::AccessKey,
+            given(variable("AZURE_STORAGE_KEY")).or(part("AccountKey")),
+        ),
+        (Key::SasKey, part("SharedAccessSignature")),
+        (Key::Endpoint, part("BlobEndpoint").or(of_suffix.as_deref())),
+    ];
+    // A connection string for another account says nothing about the configured one.
+    let is_of_other_account = config
+        .azure_account
+        .as_deref()
+        .zip(part("AccountName"))
+        .is_some_and(|(own, other)| own != other);
+    for (key, value) in others.into_iter().filter(|_| !is_of_other_account) {
+        if settings.get(key).is_none() {
+            settings.set(key, value);
+        }
+    }
     settings.set(Key::AccountName, config.azure_account.as_deref());
     let account = settings.get(Key::AccountName);
     let account = account
@@ -266,6 +302,26 @@ mod tests {
         assert_eq!(s3("", environment, "access_key_id"), None);
         assert_eq!(s3("", environment, "secret_access_key"), None);
         assert_eq!(s3("", environment, "role_arn").unwrap(), "role");
+    }
+
+    #[test]
+    fn the_variables_of_azures_command_count_unless_another_account_is_configured() {
+        let azure = |settings, environment, key| {
+            let settings = of_azure(&config(settings), &variables(environment)).unwrap();
+            settings.get(key).map(String::from)
+        };
+        let key = AzureConfigKey::AccessKey;
+        let connection = "AZURE_STORAGE_CONNECTION_STRING=AccountName=abc;AccountKey=a2V5==;EndpointSuffix=core.chinacloudapi.cn";
+        assert_eq!(
+            azure("", "AZURE_STORAGE_ACCOUNT=abc AZURE_STORAGE_KEY=k", key).unwrap(),
+            "k"
+        );
+        assert_eq!(azure("", connection, key).unwrap(), "a2V5==");
+        assert_eq!(
+            azure("", connection, AzureConfigKey::Endpoint).unwrap(),
+            "https://abc.blob.core.chinacloudapi.cn"
+        );
+        assert_eq!(azure("azure.account.name=other", connection, key), None);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Judge;
 use super::table::Row;
 use crate::mishaps::history::{
-    Event, History, Outcome, RecordId, Register, Restore, RestorePoint, Span, Time,
+    Event, History, Outcome, RecordId, Register, Restore, RestorePoint, Span, Time, UndoneDeletion,
 };
 use crate::mishaps::plan::Topic;
 use crate::mishaps::restore_points::LASTING;
@@ -59,16 +59,19 @@ impl Judge<'_> {
         events
     }
 
-    /// A compacted topic with transactions may stay at the restore point, if the restore says so.
+    /// A restore has nothing that was written after its restore point.
     fn is_left_out(&self, id: RecordId) -> bool {
         let (history, write) = (self.history, &self.history.writes[id]);
-        let may_stay = write.partition.0 == Topic::Compacted && !history.transactions.is_empty();
-        let Some((offset, confirmed)) = self.confirmed(id).filter(|_| may_stay) else {
+        let Some((offset, confirmed)) = self.confirmed(id) else {
             return false;
         };
         history.restores.iter().any(|restore| {
             let is_later = confirmed >= restore.complete && write.span.from < restore.time;
-            is_later && restore.left_out.is_some_and(|from| offset >= from)
+            is_later
+                && restore
+                    .ends
+                    .get(&write.partition)
+                    .is_some_and(|end| offset >= *end)
         })
     }
 
@@ -171,7 +174,29 @@ impl Judge<'_> {
         }
     }
 
-    /// A restored cluster has all that was uploaded before the restore.
+    /// A deleted topic returns with exactly its committed records.
+    pub(super) fn undone_deletions(&mut self) {
+        for UndoneDeletion {
+            acknowledged,
+            restored,
+        } in &self.history.undone_deletions
+        {
+            // After skipped days, retention may delete records at any moment.
+            let may_expire = self.history.skipped_to > Time::ZERO;
+            let mut expected = acknowledged.clone();
+            expected.retain(|(offset, _)| !may_expire || *offset >= restored.start);
+            if restored.committed != expected {
+                self.violations.push(format!(
+                    "{} was restored with {} committed records instead of {}",
+                    restored.partition,
+                    restored.committed.len(),
+                    expected.len()
+                ));
+            }
+        }
+    }
+
+    /// A restored cluster is one moment of the original: it has all of its restore point, and nothing later.
     pub(super) fn rehearsals(&mut self) {
         for rehearsal in &self.history.rehearsals {
             let mut history = History {
@@ -182,7 +207,7 @@ impl Judge<'_> {
             history.events.push((Time::MAX, Event::Restored));
             history.restores.push(Restore {
                 time: Time::MAX,
-                ..rehearsal.restore
+                ..rehearsal.restore.clone()
             });
             let mut judge = Judge::new(self.plan, &history);
             judge.commits = self.commits.clone();
@@ -190,6 +215,14 @@ impl Judge<'_> {
                 judge.presence(reading);
                 judge.isolation(reading);
                 judge.keys(reading);
+                let end = rehearsal.restore.ends.get(&reading.partition);
+                let last = reading.uncommitted.last();
+                if let Some((_, (_, id))) = end.zip(last).filter(|(end, (offset, _))| offset >= end)
+                {
+                    judge
+                        .violations
+                        .push(format!("record {id} is later than the restore point"));
+                }
             }
             let labelled = judge.violations.iter().map(|it| format!("restored: {it}"));
             self.violations.extend(labelled);

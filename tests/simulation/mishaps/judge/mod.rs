@@ -36,6 +36,7 @@ pub fn judge(plan: &Plan, history: &History) -> Vec<String> {
     judge.objects_stay();
     judge.rehearsals();
     judge.restore_points();
+    judge.undone_deletions();
     judge.fetches();
     for lookup in &history.lookups {
         judge.lookup(lookup);

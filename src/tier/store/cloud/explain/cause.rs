@@ -13,8 +13,10 @@ pub enum Cause {
     OfObject {
         code: String,
     },
-    /// The reason in words.
-    Tls(String),
+    Tls {
+        why: String,
+        is_lasting: bool,
+    },
     /// The result of [`Cause::text_of`]. It can contain credentials.
     Other(String),
 }
@@ -34,8 +36,11 @@ impl From<object_store::Error> for Cause {
         if let Some(rejection) = chain(&error).find_map(|it| it.downcast_ref::<Rejection>()) {
             return Self::Rejected(rejection.clone());
         }
-        if let Some(why) = chain(&error).find_map(|it| reason::of_io(it.downcast_ref()?)) {
-            return Self::Tls(why);
+        for error in chain(&error).filter_map(|it| it.downcast_ref::<io::Error>()) {
+            if let Some(why) = reason::of_io(error) {
+                let is_lasting = reason::is_lasting(error);
+                return Self::Tls { why, is_lasting };
+            }
         }
         Self::of_text(Self::text_of(&error))
     }
@@ -112,7 +117,7 @@ impl Cause {
                 Ok(status) => is_passing(status, None),
                 Err(_) => is_passing(200, Some(code)),
             },
-            Self::Tls(why) => !why.contains("certificate") && !why.contains("does not use TLS"),
+            Self::Tls { is_lasting, .. } => !is_lasting,
             Self::Other(text) => !text.contains("proxy authorization required"),
         }
     }

@@ -42,7 +42,7 @@ pub(super) fn of_request(provider: Provider, cause: &Cause) -> Failure {
             Ok(status) => of_status(status, None),
             Err(_) => of_code(provider, code, 200, None),
         },
-        Cause::Tls(why) => of_tls(why),
+        Cause::Tls { why, .. } => of_tls(why),
         Cause::Other(text) => of_connection(text),
     };
     if cause.is_passing() {
@@ -242,6 +242,10 @@ pub(super) fn of_credentials(provider: Provider, text: &str) -> Failure {
                 "the service that issues credentials refuses them, with {error}; check the role or identity, and that it trusts this service account"
             ))
         }
+        // Google's service refuses connections in the first seconds of a pod.
+        None if has("/computeMetadata") && has("Connection refused") => Failure::Passing(format!(
+            "the metadata service refuses the connection; if that lasts, the machine has no role, so set {configs}"
+        )),
         None if is_of_machine && has("(Connect)") => no_role(),
         // Only the response to this request has the limit, so the connection succeeds.
         None if has("/latest/api/token") && has("timed out") => Failure::Passing(format!(
@@ -273,6 +277,9 @@ pub(super) fn of_settings(provider: Provider, text: &str) -> String {
             "the shared access signature is not valid; check rsm.config.azure.sas.token".into()
         }
         Provider::Azure => "a variable AZURE_… or a config rsm.config.* is not valid".into(),
+        Provider::Google if has("external_account") => format!(
+            "credentials of the type external_account are not supported; use the identity of the pod or machine, or set {configs} to the key of a service account"
+        ),
         Provider::Google => match os_error(text) {
             Some(error) => format!(
                 "the file with the key of the service account cannot be read: {error}; check rsm.config.gcs.credentials.path"

@@ -176,6 +176,12 @@ fn errors_of_roles_name_their_own_cause() {
             "has no role",
         ),
         (
+            "GET http://host/computeMetadata/v1/\nclient error (Connect)\nConnection refused"
+                .into(),
+            true,
+            "if that lasts",
+        ),
+        (
             format!("GET http://host/latest/meta-data/iam/ - {status} 404 Not Found"),
             false,
             "has no role",

@@ -8,9 +8,10 @@ use serde::Serialize;
 use crate::output::Table;
 use klamm_base::config::bucket_url::BucketUrl;
 use klamm_base::config::protection;
-use klamm_base::coordinator_topics::is_never_uploaded;
+use klamm_base::coordinator_topics::{self, is_never_uploaded};
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::visible::escaped;
+use klamm_client::bucket::Contents;
 use klamm_client::times::shown;
 use klamm_client::words::{list, plural, size};
 use klamm_tier::restore::{Plan, PlannedPartition, Restored};
@@ -45,6 +46,20 @@ pub struct Report {
     pub acls: usize,
     /// They are paused, and have no login.
     pub links: Vec<String>,
+    /// They were deleted later, and return with their passwords.
+    pub deleted_users: Vec<String>,
+    /// Users whose passwords were changed later.
+    pub old_passwords: Vec<String>,
+    /// ACLs that allow something, and were removed later.
+    pub removed_acls: Vec<String>,
+    /// ACLs that deny something, and were added later. The restore lacks them.
+    pub missing_acls: Vec<String>,
+    /// Topics that were created or have grown later.
+    pub later_topics: Vec<String>,
+    /// The offsets in all topics that the bucket has, and that are not restored.
+    pub later_offsets: Offset,
+    /// Deleted topics that are not restored, but that the bucket has.
+    pub deleted_topics: BTreeSet<String>,
     pub lowered_offsets: usize,
     pub damaged_snapshots: Vec<String>,
     pub missing_objects: Vec<MissingObject>,
@@ -68,7 +83,7 @@ pub struct TopicReport {
     pub has_backup: bool,
     /// Otherwise, its uploads were off, and `complete_to` does not apply to it.
     pub is_uploaded: bool,
-    /// Transactions that were committed after the restore point are aborted in it.
+    /// Always false. Release 0.5 aborted the transactions that were committed after the restore point.
     pub has_later_commits: bool,
     /// Uploaded offsets after the end of its partitions. `--latest` restores them.
     pub offsets_left_out: Offset,
@@ -83,8 +98,14 @@ pub struct PartitionReport {
 }
 
 impl Report {
-    pub fn of(plan: &Plan, url: &BucketUrl) -> Self {
-        let image = &plan.snapshot.image;
+    pub fn of(plan: &Plan, contents: &Contents, url: &BucketUrl) -> Self {
+        let (basis, image) = (&plan.basis, &plan.basis.snapshot.image);
+        let access = plan.returning_access();
+        let is_restored = |name: &str| plan.partitions.iter().any(|it| *it.name.topic == *name);
+        let deleted = contents
+            .deleted_topics
+            .iter()
+            .map(|topic| topic.name.clone());
         let topics = plan
             .partitions
             .chunk_by(|a, b| a.name.topic == b.name.topic);
@@ -102,7 +123,7 @@ impl Report {
         users.dedup();
         let published = image.defaults().values().flat_map(|node| &node.values);
         let settings = published.filter(|(key, _)| **key != protection::FILE_NAME);
-        let point_ms = plan.point_name.map_or(0, |it| it.time);
+        let point_ms = basis.point_name().map_or(0, |it| it.time);
         let behind = plan
             .partitions
             .iter()
@@ -118,10 +139,10 @@ impl Report {
                 .map(|it| it.cluster_id.to_string())
                 .unwrap_or_default(),
             cluster_id: None,
-            snapshot_time: plan.snapshot_name.time,
+            snapshot_time: basis.name.time,
             complete_to: Some(plan.complete_ms()).filter(|time| *time > 0),
-            restore_point: plan.point_name.map(|it| it.time),
-            may_be_torn: plan.point_name.is_none() || plan.wish.is_latest,
+            restore_point: basis.point_name().map(|it| it.time),
+            may_be_torn: basis.takes_all,
             partitions_behind: behind.map(|it| it.name.to_string()).collect(),
             kept_configs: plan
                 .kept_configs()
@@ -134,7 +155,7 @@ impl Report {
                 .flat_map(|(_, topics)| topics.clone())
                 .collect(),
             former_time: plan.former.as_ref().map(|(time, _)| *time),
-            is_secured: plan.snapshot.protection.is_secured(),
+            is_secured: plan.protection().is_secured(),
             users: users.len(),
             acls: image.access().acls().count(),
             links: image
@@ -143,8 +164,19 @@ impl Report {
                 .keys()
                 .map(|name| name.to_string())
                 .collect(),
+            deleted_users: texts(&access.deleted_users),
+            old_passwords: texts(&access.old_passwords),
+            removed_acls: texts(&access.removed_grants),
+            missing_acls: texts(&access.added_denials),
+            later_topics: plan
+                .later_topics
+                .iter()
+                .map(|(name, _)| name.clone())
+                .collect(),
+            later_offsets: later_offsets(plan),
+            deleted_topics: deleted.filter(|name| !is_restored(name)).collect(),
             lowered_offsets: 0,
-            damaged_snapshots: plan.damaged_snapshots.clone(),
+            damaged_snapshots: basis.damaged.clone(),
             missing_objects: missing.collect(),
             skipped_objects: Vec::new(),
             topics: topics
@@ -198,6 +230,8 @@ impl Report {
             text += &format!("\n{}\n", table.render());
         }
         text += &self.verdict();
+        text += &self.left_out();
+        text += &self.returning_access();
         if let Some(time) = self.former_time {
             text += &format!(
                 "An earlier cluster in this bucket had further topics: {}. To restore that one, add --at {}.\n",
@@ -241,13 +275,61 @@ impl Report {
                 list(&self.partitions_behind)
             );
         }
-        if let Some(topics) = self.names(|it| it.has_later_commits) {
-            text += &format!("Later transactions are aborted in {topics}; --latest keeps them.\n");
-        }
-        if let Some(topics) = self.names(|it| it.offsets_left_out > 0) {
+        text
+    }
+
+    fn left_out(&self) -> String {
+        let mut text = String::new();
+        if self.later_offsets > 0 || !self.later_topics.is_empty() {
             text += &format!(
-                "Later records of {topics} are left out, because some before them were deleted; --latest takes them instead.\n"
+                "The bucket has {}",
+                plural(self.later_offsets, "later offset")
             );
+            if !self.later_topics.is_empty() {
+                text += &format!(
+                    ", and these topics were created or have grown later: {}",
+                    list(&self.later_topics)
+                );
+            }
+            text += match self.may_be_torn {
+                true => ". Leave out --at to restore them.\n",
+                false => {
+                    ". --latest restores all uploads, but can tear transactions, and put applications ahead of their records.\n"
+                }
+            };
+        }
+        if !self.deleted_topics.is_empty() {
+            text += &format!(
+                "The bucket also has deleted topics: {}. `klamm topic restore` brings them back afterwards.\n",
+                list(&self.deleted_topics)
+            );
+        }
+        text
+    }
+
+    fn returning_access(&self) -> String {
+        let kinds = [
+            (
+                "These users were deleted later, and can log in again",
+                &self.deleted_users,
+            ),
+            (
+                "These users get their earlier passwords back",
+                &self.old_passwords,
+            ),
+            (
+                "These ACLs were removed later, and apply again",
+                &self.removed_acls,
+            ),
+            (
+                "These ACLs were added later, and are missing",
+                &self.missing_acls,
+            ),
+        ];
+        let mut text = String::new();
+        for (what, all) in kinds.into_iter().filter(|(_, all)| !all.is_empty()) {
+            text += &format!("{what}:\n");
+            text.extend(all.iter().map(|one| format!("  {}\n", escaped(one))));
         }
         text
     }
@@ -288,7 +370,7 @@ impl Report {
                      --secure --secret-file FILE. With another secret than the former one, clients need a new ca.pem.\n";
         }
         text += "2. Add further nodes with the same configuration and --join. Then run `klamm cluster rebalance --raise 3`.\n\
-                 3. If the original cluster is stopped for good, run `klamm cluster bucket --take-over`. Until then, this\n   \
+                 3. If the original cluster is stopped for good, run `klamm backup take-over`. Until then, this\n   \
                  cluster only reads the bucket, and its new records have no backup.\n";
         if !self.kept_configs.is_empty() {
             let configs: Vec<_> = self
@@ -318,13 +400,24 @@ impl Report {
     }
 }
 
+fn texts<T: ToString>(all: &[T]) -> Vec<String> {
+    all.iter().map(T::to_string).collect()
+}
+
+/// Without those of coordinators.
+fn later_offsets(plan: &Plan) -> Offset {
+    let own = plan
+        .partitions
+        .iter()
+        .filter(|it| coordinator_topics::content(&it.name.topic).is_none());
+    let of_later_topics = plan.later_topics.iter().map(|(_, offsets)| *offsets);
+    own.map(PlannedPartition::later_offsets)
+        .chain(of_later_topics)
+        .sum()
+}
+
 fn topic(partitions: &[PlannedPartition]) -> TopicReport {
-    let manifests = || {
-        partitions
-            .iter()
-            .flat_map(|it| &it.manifest)
-            .map(|(_, manifest)| manifest)
-    };
+    let manifests = || partitions.iter().flat_map(|it| &it.summary);
     let reports = partitions.iter().map(|it| PartitionReport {
         partition: it.name.partition,
         start_offset: it.start,
@@ -336,11 +429,8 @@ fn topic(partitions: &[PlannedPartition]) -> TopicReport {
         is_compacted: manifests().any(|it| it.is_compacted),
         is_uploaded: partitions[0].is_uploaded,
         has_backup: partitions.iter().any(|it| it.has_backup()),
-        has_later_commits: partitions.iter().any(|it| it.aborts_from.is_some()),
-        offsets_left_out: partitions
-            .iter()
-            .map(|it| (it.uploaded_end - it.end).max(0))
-            .sum(),
+        has_later_commits: false,
+        offsets_left_out: partitions.iter().map(PlannedPartition::later_offsets).sum(),
         partitions: reports.collect(),
     }
 }

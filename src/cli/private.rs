@@ -19,7 +19,7 @@ use klamm_storage::names::{LogDirName, SET_ASIDE};
 const OTHERS: u32 = 0o007;
 
 /// Applies to all files that this process creates from now on, and to those of earlier starts.
-pub(crate) fn keep_from_others(dirs: &[String]) {
+pub fn keep_from_others(dirs: &[String]) {
     let before = umask(Mode::RWXG | Mode::RWXO);
     umask(before | Mode::RWXO);
     for dir in dirs {
@@ -41,7 +41,7 @@ fn has_data(name: &str) -> bool {
 }
 
 /// Takes all rights on a file or directory from the other users.
-pub(super) fn restrict(path: &Path) -> io::Result<()> {
+pub fn restrict(path: &Path) -> io::Result<()> {
     let mode = match fs::metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         found => found?.permissions().mode(),

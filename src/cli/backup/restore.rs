@@ -1,0 +1,243 @@
+//! `klamm backup restore`: restores a cluster from its backup. [`klamm_tier::restore`] does the work.
+//! `klamm cluster recover --from-bucket` is its earlier name.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+
+use super::access::{self, PARTITION_WEIGHT, failed, on_progress, progress_bar, with_reports};
+use super::report::Report;
+use crate::error::{CliError, Result};
+use crate::output::{Format, note, print};
+use crate::{files, private, when};
+use klamm_base::config::BrokerConfig;
+use klamm_base::disk::RealDisk;
+use klamm_base::ids::TimestampMs;
+use klamm_base::time::Clock;
+use klamm_client::times::shown;
+use klamm_client::words::{plural, size};
+use klamm_tier::restore::{self, Plan, RestoreError, Target, Wish};
+use klamm_tier::store::Objects;
+
+/// The most missing objects that an error lists.
+const MAX_LISTED: usize = 20;
+
+#[derive(Args)]
+#[command(
+    after_help = "It restores the newest restore point into the empty data directory of one node, and only reads the bucket. If it is interrupted, repeat it. To look at a backup, or to rehearse, use 'klamm serve --temporary --from-bucket URL'.
+
+Examples:
+  klamm backup restore --from-bucket s3://bucket/klamm --config klamm.toml --dry-run
+  klamm backup restore --from-bucket s3://bucket/klamm --config klamm.toml --data klamm-data
+  klamm backup restore --from-bucket s3://bucket/klamm --data restored --at '2h ago' --topics orders"
+)]
+pub struct Restore {
+    /// The `remote.log.storage.url` of the cluster
+    #[arg(long, value_name = "URL")]
+    from_bucket: String,
+    /// Empty data directory of the new node
+    #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
+    data: Option<String>,
+    /// Show what would be restored; change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    options: Options,
+}
+
+/// What is restored.
+#[derive(Args)]
+pub struct Choice {
+    /// With --from-bucket: the last restore point before this time, such as '2h ago'
+    #[arg(long, value_name = "TIME", value_parser = when::past, requires = "from_bucket")]
+    at: Option<TimestampMs>,
+    /// With --from-bucket: all uploads, up to --at, and not a restore point. That can tear transactions
+    #[arg(long, requires = "from_bucket")]
+    latest: bool,
+    /// With --from-bucket: only these topics, and those with offsets and schemas
+    #[arg(
+        long,
+        value_name = "TOPICS",
+        value_delimiter = ',',
+        requires = "from_bucket"
+    )]
+    topics: Vec<String>,
+    /// With --from-bucket: leave out the records of missing or damaged objects
+    #[arg(long, requires = "from_bucket")]
+    accept_missing: bool,
+}
+
+#[derive(Args)]
+pub struct Options {
+    #[command(flatten)]
+    choice: Choice,
+    /// With --from-bucket: change nothing and succeed if the directory already has data
+    #[arg(long, requires = "from_bucket")]
+    if_empty: bool,
+    /// With --from-bucket: the configuration of the node, for `rsm.config.*` and `node.id`
+    #[arg(long, value_name = "FILE", value_parser = files::path(), requires = "from_bucket")]
+    config: Option<PathBuf>,
+    /// With --from-bucket: set a config; can be repeated
+    #[arg(long, value_name = "KEY=VALUE", requires = "from_bucket")]
+    set: Vec<String>,
+}
+
+impl Restore {
+    pub async fn run(self, format: Format) -> Result {
+        self.options
+            .run(
+                &self.from_bucket,
+                self.data.as_slice(),
+                self.dry_run,
+                format,
+            )
+            .await
+    }
+}
+
+impl Choice {
+    pub fn wish(&self, config: &BrokerConfig) -> Result<Wish> {
+        Ok(Wish {
+            is_latest: self.latest,
+            topics: self.topics.clone(),
+            registry_topic: Some(config.http.registry_topic.clone()),
+            accepts_missing: self.accept_missing,
+            ..Wish::at(self.at, Clock::system().wall_ms()).map_err(failed)?
+        })
+    }
+}
+
+pub fn target(dir: &Path, config: &BrokerConfig) -> Target {
+    Target {
+        disk: Arc::new(RealDisk),
+        dir: dir.into(),
+        node_id: config.node.node_id,
+        now: Clock::system().wall_ms(),
+        min_free_bytes: config.log_upkeep.dir_min_free_bytes.max(0) as u64,
+    }
+}
+
+impl Options {
+    pub async fn run(self, url: &str, data: &[String], is_dry_run: bool, format: Format) -> Result {
+        let url = access::parse_url(url)?;
+        let dir = match data {
+            [dir] if !dir.contains(',') => Some(Path::new(dir)),
+            [] if is_dry_run => None,
+            _ => {
+                let tip = "add further directories and nodes after its first start";
+                return Err(CliError::failed_with_tip(
+                    "--from-bucket needs exactly one directory in --data",
+                    tip,
+                ));
+            }
+        };
+        let interrupted = match dir.map_or(Ok(None), |dir| restore::check_target(&RealDisk, dir)) {
+            Err(RestoreError::Refused { problem, .. }) if self.if_empty => {
+                note(format!("Nothing is restored: {problem}."));
+                return Ok(());
+            }
+            checked => checked.map_err(failed)?,
+        };
+        let (objects, config) = access::open(&url, self.config.as_deref(), &self.set)?;
+        let wish = self.choice.wish(&config)?;
+        let continued = interrupted.filter(|_| wish.at.is_none() && !wish.is_latest);
+        let plan = Arc::new(plan(&objects, wish, continued).await?);
+        let contents = restore::list(objects.clone(), None).await.map_err(failed)?;
+        let mut report = Report::of(&plan, &contents.into(), &url);
+        let mut checked = check_complete(&plan);
+        if let Some(dir) = dir.filter(|_| interrupted.is_none()) {
+            checked = checked
+                .and_then(|()| restore::check_space(&target(dir, &config), &plan).map_err(failed));
+        }
+        let Some(dir) = dir.filter(|_| !is_dry_run && checked.is_ok()) else {
+            format.print(&report, || report.findings() + "Nothing was changed.\n")?;
+            return checked;
+        };
+        if !format.is_json() {
+            print(&report.findings())?;
+        }
+        if report.is_secured {
+            private::keep_from_others(&[]);
+        }
+        report.add(write(objects, plan, target(dir, &config)).await?);
+        format.print(&report, || report.next_steps(dir))
+    }
+}
+
+/// Continues the restore of the time `interrupted`, as long as the bucket has all of it.
+pub async fn plan(objects: &Objects, wish: Wish, interrupted: Option<TimestampMs>) -> Result<Plan> {
+    let read = async |wish: Wish| {
+        let bar = progress_bar("Reading the bucket");
+        with_reports(
+            &bar,
+            Some(objects),
+            restore::plan(objects.clone(), wish, on_progress(&bar)),
+        )
+        .await
+    };
+    if let Some(at) = interrupted {
+        match read(Wish {
+            at: Some(at),
+            ..wish.clone()
+        })
+        .await
+        {
+            Ok(plan)
+                if wish.accepts_missing
+                    || plan.partitions.iter().all(|it| it.missing.is_empty()) =>
+            {
+                note(format!(
+                    "Continuing the interrupted restore of {}.",
+                    shown(at)
+                ));
+                return Ok(plan);
+            }
+            Ok(_) | Err(RestoreError::Refused { .. }) => {}
+            Err(error) => return Err(failed(error)),
+        }
+    }
+    read(wish).await.map_err(failed)
+}
+
+pub async fn write(objects: Objects, plan: Arc<Plan>, target: Target) -> Result<restore::Restored> {
+    let bytes: u64 = plan.partitions.iter().map(|it| it.download_bytes()).sum();
+    let partitions = plural(plan.partitions.len() as i64, "partition");
+    let bar = progress_bar(&format!(
+        "Writing {partitions}, with {} of records",
+        size(bytes as i64)
+    ));
+    bar.set_length(bytes + plan.partitions.len() as u64 * PARTITION_WEIGHT);
+    let written = with_reports(
+        &bar,
+        Some(&objects),
+        restore::write(objects.clone(), plan, target, on_progress(&bar)),
+    )
+    .await;
+    written.map_err(|error| match error {
+        RestoreError::Refused { .. } => failed(error),
+        RestoreError::Missing { .. } => CliError::failed_with_tip(error.to_string(), "bring it back, or leave its records out with --accept-missing; the command continues where it has stopped"),
+        error => CliError::failed_with_tip(error.to_string(), "remove the cause and repeat the command; it continues where it has stopped"),
+    })
+}
+
+/// Fails if objects are missing, unless that is accepted.
+pub fn check_complete(plan: &Plan) -> Result {
+    let missing = plan.partitions.iter().flat_map(|partition| {
+        let objects = partition.missing.iter();
+        objects.map(|object| format!("{}: {object}", partition.name))
+    });
+    let mut items: Vec<String> = missing.collect();
+    if items.is_empty() || plan.wish.accepts_missing {
+        return Ok(());
+    }
+    if items.len() > MAX_LISTED {
+        let more = items.split_off(MAX_LISTED).len();
+        items.push(format!("and {more} more; --output json lists all"));
+    }
+    Err(CliError::Several {
+        message: "objects of the backup are missing or damaged".into(),
+        items,
+        tip: Some("bring them back, choose an earlier restore point with --at, leave their topics out with --topics, or leave their records out with --accept-missing".into()),
+    })
+}

@@ -1,0 +1,112 @@
+//! Restores a topic from the backup into the running cluster. The nodes do the work.
+
+mod report;
+
+use std::time::Duration;
+
+use kafka_protocol::error::ParseResponseErrorCode;
+
+pub use self::report::Report;
+use crate::Client;
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::features::KLAMM_VERSION;
+use klamm_network::connection::{ClientError, ClientOptions};
+use klamm_protocol::peer::VERSION;
+use klamm_protocol::restores::{
+    DescribeRestoreRequest, DescribeRestoreResponse, RestoreTopicRequest, RestoreTopicResponse,
+};
+
+/// The node first reads what the bucket has of every partition.
+const PLANNING_TIMEOUT: Duration = Duration::from_secs(600);
+
+fn subject(topic: &str) -> String {
+    format!("the restore of topic {topic}")
+}
+
+/// The answer to a request for a restore.
+pub enum Attempt {
+    Begun(Box<RestoreTopicResponse>),
+    /// The end of the deleted topic is not in the bucket yet, as this sentence says. Ask again.
+    Closing(String),
+    /// The cluster is Kafka, or an older klamm.
+    Unsupported,
+}
+
+impl Client {
+    /// Begins a restore, or finds the one that runs.
+    pub async fn restore_topic(
+        &self,
+        request: &RestoreTopicRequest,
+    ) -> Result<Attempt, ClientError> {
+        let mut request = request.clone();
+        if request.replaces && request.at_ms.is_none() && !request.is_dry_run {
+            // Otherwise, a repeated request would restore the topic that the first one has replaced.
+            let dry_run = RestoreTopicRequest {
+                is_dry_run: true,
+                ..request.clone()
+            };
+            match self.ask_for_restore(&dry_run).await? {
+                Attempt::Begun(planned) => request.at_ms = planned.deleted_ms,
+                other => return Ok(other),
+            }
+        }
+        self.ask_for_restore(&request).await
+    }
+
+    async fn ask_for_restore(&self, request: &RestoreTopicRequest) -> Result<Attempt, ClientError> {
+        // An older node would ignore these options.
+        let has_new_option = request.is_latest
+            || request.replaces
+            || request.accepts_missing
+            || request.replicas != 0;
+        let level = if has_new_option { 4 } else { 3 };
+        let patient = self.another_with(ClientOptions {
+            request_timeout: PLANNING_TIMEOUT,
+            ..self.options().clone()
+        });
+        // With the usual timeouts, in case the node does not answer at all.
+        self.retrying(|| self.any()).await?;
+        self.retrying(async || {
+            let connection = patient.any().await?;
+            let levels = connection.versions().supported_features.get(KLAMM_VERSION);
+            if levels.is_none_or(|it| it.max < level) {
+                return Ok(Attempt::Unsupported);
+            }
+            let response = connection.send_version(request, VERSION).await?;
+            match response.error_code.err() {
+                None => Ok(Attempt::Begun(Box::new(response))),
+                Some(_) if response.is_closing => Ok(Attempt::Closing(response.error_message)),
+                Some(code) => {
+                    let message = Some(&*response.error_message).filter(|it| !it.is_empty());
+                    Err(ClientError::refused_with(
+                        subject(&request.name),
+                        code,
+                        message,
+                    ))
+                }
+            }
+        })
+        .await
+    }
+
+    /// `None` if the topic was deleted.
+    pub async fn describe_restore(
+        &self,
+        topic: &str,
+        topic_id: TopicId,
+    ) -> Result<Option<DescribeRestoreResponse>, ClientError> {
+        let request = DescribeRestoreRequest {
+            topic_id,
+            ..DescribeRestoreRequest::default()
+        };
+        self.retrying(async || {
+            let response = self.any().await?.send_version(&request, VERSION).await?;
+            match response.error_code.err() {
+                None => Ok(Some(response)),
+                Some(klamm_base::ErrorCode::UnknownTopicId) => Ok(None),
+                Some(code) => Err(ClientError::refused(subject(topic), code)),
+            }
+        })
+        .await
+    }
+}

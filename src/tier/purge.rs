@@ -1,0 +1,89 @@
+//! What a purge does about deleted topics, and its last look at the bucket. `point/requests.rs` has the order of
+//! its steps.
+//!
+//! Invariant: a purge succeeds only if that look finds no deleted record.
+
+use std::sync::Arc;
+
+use crate::Tier;
+use crate::format::names::{is_of_topic, topic_folder};
+use crate::restore::{self, Wish};
+use crate::store::StoreError;
+use klamm_base::ids::TopicId;
+use klamm_protocol::backup::{Outcome, PartitionProblem};
+use klamm_protocol::bucket::ChangeBucketRequest;
+
+/// Enough to find one of klamm's objects among others.
+const LISTED_OBJECTS: usize = 100;
+
+impl Tier {
+    /// Ends their restores and last uploads. Returns their ids and names.
+    pub(crate) async fn give_up_deleted_topics(
+        &self,
+    ) -> Result<Vec<(TopicId, String)>, StoreError> {
+        let image = Arc::clone(&self.broker.metadata.image());
+        let name_of = |id: TopicId| {
+            let topic = image.bucket().restorable_topic(id);
+            topic.map_or_else(|| topic_folder(id), |topic| topic.name.to_string())
+        };
+        let request = ChangeBucketRequest {
+            purged: image
+                .bucket()
+                .restorable_topics()
+                .map(|(id, _)| id)
+                .collect(),
+            ..ChangeBucketRequest::default()
+        };
+        if !request.purged.is_empty()
+            && self.change(&self.broker.controller, request).await.is_err()
+        {
+            return Err(StoreError::Failed(
+                "the controller has not accepted the purge".into(),
+            ));
+        }
+        Ok(image
+            .bucket()
+            .deleted_topics()
+            .map(|(id, _)| (id, name_of(id)))
+            .collect())
+    }
+
+    /// Adds to `outcome` what the bucket still has.
+    pub(crate) async fn look_after_purge(
+        &self,
+        purged: &[(TopicId, String)],
+        outcome: &mut Outcome,
+    ) -> Result<(), StoreError> {
+        let failed = |error: restore::RestoreError| {
+            StoreError::Failed(format!("cannot check the result of the purge: {error}"))
+        };
+        let objects = self.objects()?;
+        // An upload may have been under way.
+        self.empty_deleted_topics(true).await?;
+        for (id, name) in purged {
+            let folder = topic_folder(*id);
+            let listed = objects.list_some(folder.clone(), LISTED_OBJECTS).await?;
+            if listed.iter().any(|it| is_of_topic(&it.name)) {
+                outcome.problems.push(PartitionProblem {
+                    topic: name.clone(),
+                    partition: 0,
+                    problem: format!(
+                        "the topic is deleted, but the store still lists objects below {folder}/"
+                    ),
+                });
+            }
+        }
+        let plan = restore::plan(objects.clone(), Wish::default(), Arc::new(drop)).await;
+        let problems = plan.map_err(failed)?.deleted_records(objects).await;
+        outcome.problems.extend(problems.map_err(failed)?);
+        let image = Arc::clone(&self.broker.metadata.image());
+        let absent = restore::absent_topics(objects, &image)
+            .await
+            .map_err(failed)?;
+        let kept = absent
+            .into_iter()
+            .filter(|topic| image.bucket().deleted_at(topic.id).is_none());
+        outcome.kept_topics = kept.map(|topic| topic.name).collect();
+        Ok(())
+    }
+}

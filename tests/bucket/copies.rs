@@ -1,0 +1,189 @@
+//! A copy never touches its original.
+
+use serde_json::json;
+
+use super::points::{backup_now, committed};
+use super::restore::{DEFAULT_INTERVAL, restored};
+use super::*;
+use crate::cli::served::Served;
+use crate::support::cluster::Cluster;
+use crate::transactions::by_hand::{Speaks, Txn, patiently};
+
+fn temporary(directory: &Directory, more: &str) -> String {
+    format!(
+        "--from-bucket {} --listen 127.0.0.1:0 {more}",
+        directory.url()
+    )
+}
+
+#[test]
+fn a_temporary_copy_has_the_restore_point_and_nothing_else_of_its_original() {
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL, LONG_RETENTION]);
+    site.at.ok("topic create t");
+    site.at
+        .ok("topic create table --config cleanup.policy=compact");
+    site.at
+        .ok_with("a:1\nb:2\n", "produce table --key-separator :");
+    site.client.produce("t", &[b"first"]);
+    let mut open = Txn::init(&mut site.client, "open", Speaks::V2);
+    open.send(&mut site.client, "t", 0, "open").unwrap();
+    site.client.produce("t", &[b"second"]);
+    assert_eq!(site.client.commit("billing", "t", 1), None);
+    let time = backup_now(&site.at);
+    open.end(&mut site.client, true);
+    backup_now(&site.at);
+    let (address, data) = (site.node.address(), site.node.data().display());
+    site.at.file(
+        "klamm.toml",
+        format!("advertised.listeners = \"PLAINTEXT://{address}\"\nlog.dirs = \"{data}\"\nremote.log.storage.url = \"{}\"\nrsm.config.region = \"any\"\n", directory.url()),
+    );
+    let before = files(&directory.root());
+
+    let node = Served::start_temporary(
+        &site.at,
+        &temporary(&directory, &format!("--config klamm.toml --at {time}")),
+    );
+    let (at, mut client) = (
+        Terminal::of(node.address().to_string()),
+        Client::connect(node.address().parse().unwrap()),
+    );
+    client.produce("t", &[b"test"]);
+    assert_eq!(committed(&at, "t"), ["first", "second", "test"]);
+    assert_eq!(committed(&at, "table"), ["1", "2"]);
+    assert_eq!(patiently(|| client.committed("billing", "t")), Ok(1));
+    assert_eq!(
+        list_offset(&mut client, "table", EARLIEST_LOCAL),
+        Ok(2),
+        "nothing is downloaded"
+    );
+    at.ok("cluster status");
+    assert!(at.ok("backup status").contains("temporary copy"));
+    for refused in [
+        "backup take-over --yes --accept-loss",
+        "backup now",
+        "backup purge --yes",
+    ] {
+        at.fails(1, refused, &["temporary copy"]);
+    }
+    at.ok("topic delete t");
+    node.stop();
+    assert_eq!(files(&directory.root()), before);
+    assert_eq!(committed(&site.at, "t"), ["first", "open", "second"]);
+}
+
+#[test]
+fn the_temporary_copy_of_a_secured_cluster_is_secured() {
+    let (at, directory) = (Terminal::without_broker(), Directory::new());
+    let original = Served::start(
+        &at,
+        &format!(
+            "--listen 127.0.0.1:0 --secure --data data --set {}",
+            directory.setting()
+        ),
+    );
+    let admin = "--profile ./.config/klamm/secure.toml";
+    at.file("pw", "the password of bob");
+    at.ok(&format!("topic create news salaries {admin}"));
+    at.ok_with("hello\n", &format!("produce news {admin}"));
+    at.ok(&format!("user create bob --new-password-file pw {admin}"));
+    at.ok(&format!("acl allow bob read news {admin}"));
+    at.ok(&format!("backup now {admin}"));
+    original.stop();
+    let copy = Served::start_temporary(&at, &temporary(&directory, "--data copy"));
+    let stranger = format!("-b {} --timeout 2", copy.address());
+    assert_ne!(at.run(&format!("topic list {stranger}")).code, Some(0));
+    let bob = format!(
+        "-b {} --user bob --password-file pw --ca copy/security/ca.pem",
+        copy.address()
+    );
+    assert_eq!(
+        at.ok(&format!("consume news --from-beginning -e {bob}")),
+        "hello\n"
+    );
+    at.fails(
+        1,
+        &format!("consume salaries --from-beginning -e {bob}"),
+        &["salaries"],
+    );
+}
+
+#[test]
+fn no_client_is_sent_to_another_cluster() {
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok("topic create t");
+    backup_now(&site.at);
+    site.at.ok(&format!(
+        "backup restore --from-bucket {} --data restored",
+        directory.url()
+    ));
+    let serve = format!(
+        "--listen 127.0.0.1:0 --data restored --set {} --set advertised.listeners=PLAINTEXT://{}",
+        directory.setting(),
+        site.node.address()
+    );
+    Served::refused(
+        &site.at,
+        &serve,
+        &["which this node advertises", "--temporary"],
+    );
+
+    site.node.kill();
+    let copy = Served::start(&site.at, &serve);
+    site.start_again();
+    // Either the command notices it, or the node has already.
+    let deletion = site
+        .at
+        .run(&format!("topic delete t -b {} --timeout 3", copy.address()));
+    assert_ne!(deletion.code, Some(0));
+    assert!(site.at.ok("topic list").contains('t'));
+    eventually("the refusal of clients", || {
+        copy.said().contains("serving no client").then_some(())
+    });
+}
+
+#[test]
+fn a_newer_backup_stops_the_take_over_until_its_loss_is_accepted() {
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok("topic create t");
+    backup_now(&site.at);
+    let (new, _) = restored(&site.at, &directory, "");
+    new.at.fails(1, "cluster status", &[]);
+    write(&mut site.client, "t", 0..1);
+    site.node.stop();
+    new.at.fails(
+        1,
+        "cluster bucket --take-over --yes",
+        &["newer backup", "--accept-loss"],
+    );
+    new.await_status("newer backup");
+    assert_eq!(
+        new.at.json("backup take-over --yes --accept-loss")["is_owner"],
+        json!(true)
+    );
+}
+
+#[test]
+fn a_node_with_a_copy_of_the_bucket_is_a_problem() {
+    let (directory, copy) = (Directory::new(), Directory::new());
+    let mut cluster = Cluster::start(3, &[&QUICK[..], &[&directory.setting()]].concat());
+    let at = Terminal::of(cluster.nodes[0].bootstrap());
+    at.ok("topic create t -p 3");
+    eventually("a restore point", || {
+        (at.run("backup now").code == Some(0)).then_some(())
+    });
+    cluster.nodes[2].stop();
+    for path in files(&directory.root().join("owner")) {
+        let to = copy
+            .root()
+            .join(path.strip_prefix(directory.root()).unwrap());
+        fs::create_dir_all(to.parent().unwrap()).unwrap();
+        fs::copy(path, to).unwrap();
+    }
+    cluster.nodes[2].start_with(&[&copy.setting()]);
+    eventually("the problem", || {
+        let status = at.run("cluster status");
+        (status.code == Some(1) && status.stdout.contains("its bucket is not the one"))
+            .then_some(())
+    });
+    assert_eq!(at.run("backup status").code, Some(1));
+}
