@@ -60,7 +60,7 @@ class Bench:
 
     def await_backup(self, node: Broker) -> None:
         def is_complete() -> bool:
-            topics = self.klamm(node, "cluster", "bucket")["topics"]
+            topics = self.klamm(node, "backup", "status")["topics"]
             return bool(topics) and not any(it["waiting_bytes"] for it in topics)
 
         wait_for(is_complete, "the backup")

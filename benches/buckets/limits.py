@@ -87,7 +87,7 @@ def restore(bench: Bench) -> Iterator[Row]:
         node.format()
         source = ("--from-bucket", "s3://bucket/klamm", "--config", str(node.config))
         began = time.monotonic()
-        output([str(bench.binary), "cluster", "recover", *source, "--data", str(node.data)])
+        output([str(bench.binary), "backup", "restore", *source, "--data", str(node.data)])
         try:
             node.start()
             wait_until_served(node, "t", count)

@@ -78,7 +78,7 @@ class Line:
 def recover(bench: Bench, settings: dict[str, object]) -> list[str]:
     source = f"--from-bucket={settings['remote.log.storage.url']}"
     options = [f"--set={key}={value}" for key, value in settings.items()]
-    return [str(bench.binary), "cluster", "recover", source, *options]
+    return [str(bench.binary), "backup", "restore", source, *options]
 
 
 def await_backup(command: list[str], needed: int) -> None:

@@ -52,12 +52,10 @@ class BackedUp(Klamm):
         is_lost = not self.data.exists()
         if is_lost:
             access = [f"--set={key}={value}" for key, value in self.access.items()]
-            self._run("cluster", "recover", "--from-bucket", URL, "--data", self.data, *access)
+            self._run("backup", "restore", "--from-bucket", URL, "--data", self.data, *access)
         super().start()
         if is_lost:
-            self._run(
-                "cluster", "bucket", "--take-over", "--yes", "--bootstrap-server", self.bootstrap
-            )
+            self._run("backup", "take-over", "--yes", "--bootstrap-server", self.bootstrap)
 
     def control(self, verb: str) -> None:
         super().control(verb)

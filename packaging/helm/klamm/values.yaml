@@ -47,7 +47,7 @@ restore:
   # Restores the backup at remote.log.storage.url of `config` before the node starts, if its volume is empty.
   # Needs replicas: 1.
   enabled: false
-  # Further options of `klamm cluster recover`, such as --at=2h ago.
+  # Further options of `klamm backup restore`, such as --at=2h ago.
   options: []
 
 # A secret with the keys cluster-secret and, with security, admin-password. If this is empty, the

@@ -1,0 +1,65 @@
+// The page of the backup, and what dialogs say about it.
+
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after } from "node:test";
+import { eventually, node, scenario, withNode } from "./harness.js";
+
+const bucket = mkdtempSync(join(tmpdir(), "klamm-bucket-"));
+after(() => rmSync(bucket, { recursive: true, force: true }));
+
+const values = (own, topic) => own.records(topic).map((it) => it.value);
+
+scenario("without a bucket, the page and the dialog say that nothing can be restored", async (user) => {
+  node.fill("unsaved", [{ value: "v" }]);
+  await user.open("backup");
+  await user.sees("The cluster has no backup");
+  await user.open("topics/unsaved/settings");
+  await user.click("Delete topic");
+  await user.sees("cannot be restored");
+});
+
+scenario(
+  "a deleted topic and an earlier state are restored",
+  withNode(
+    async (own, user, page) => {
+      user.expected.push("400", "404", "409");
+      own.fill("orders", [{ value: "first" }]);
+      await eventually(() => own.shell("klamm backup now"));
+      own.produce("orders", [{ value: "second" }]);
+      await user.open("topics/orders/settings", own.url);
+      await user.click("Delete topic");
+      await user.sees("The backup keeps the topic with all its messages");
+      own.shell("klamm topic delete orders");
+      own.fill("orders", [{ value: "of the new topic" }]);
+      await eventually(() => assert.match(own.shell("klamm backup list"), /orders .* complete/));
+
+      await user.open("backup", own.url);
+      await user.seesColumn("Deleted topics", "State", ["complete"]);
+      assert.match((await user.column("Deleted topics", "Last seen"))[0], /GMT|UTC|CES?T/);
+      await user.click("Restore");
+      await page.getByRole("dialog").getByRole("alert").waitFor();
+      await page.getByLabel("Replace the topic").check();
+      await user.sees("It was uploaded to its end");
+      assert.match(own.shell(`${await user.dialogCommand()} --dry-run`), /2 offsets/);
+      await user.confirm("Restore topic");
+      await user.dialogCloses();
+      await eventually(() => assert.deepEqual(values(own, "orders"), ["first", "second"]));
+
+      const rows = page.getByRole("table", { name: "Restore points" });
+      own.shell("klamm backup now");
+      own.shell("klamm topic delete-records orders --offset 2");
+      await page.reload();
+      await rows.getByRole("button").first().click();
+      await user.field("Topic").fill("orders");
+      await user.field("New name").fill("before");
+      await user.sees("Topic before gets 1 replica");
+      await user.confirm("Restore topic");
+      await user.dialogCloses();
+      await eventually(() => assert.deepEqual(values(own, "before"), ["first", "second"]));
+    },
+    [`remote.log.storage.url=file://${bucket}/klamm`],
+  ),
+);
