@@ -52,6 +52,9 @@ pub trait Bucket: Send + Sync {
         accepts_loss: bool,
     ) -> Later<Result<(), ApiError>>;
 
+    /// Whether this node is a temporary copy of the bucket's cluster.
+    fn is_temporary(&self) -> bool;
+
     /// Begins the last upload of a deleted topic. Never waits.
     fn close(&self, topic: ClosingTopic);
 

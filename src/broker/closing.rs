@@ -2,6 +2,7 @@
 //! outcomes of its open transactions. The crate that uses the bucket uploads them (decision 0071).
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -37,6 +38,8 @@ pub struct Outcomes {
     topic_id: TopicId,
     name: Arc<str>,
     results: Mutex<BTreeMap<ProducerId, TransactionResult>>,
+    /// The last look has found open transactions.
+    has_open: AtomicBool,
 }
 
 /// By the names of their topics, because transactions know no others.
@@ -69,6 +72,7 @@ impl AwaitedOutcomes {
             topic_id,
             name: name.clone(),
             results: Mutex::default(),
+            has_open: AtomicBool::new(false),
         });
         let mut all = self.0.lock();
         all.entry(name.clone())
@@ -90,6 +94,10 @@ impl Outcomes {
         self.results.lock().clone()
     }
 
+    pub fn may_lack_some(&self) -> bool {
+        self.has_open.load(Relaxed)
+    }
+
     /// Waits until the transactions that are open now have ended. Their timeouts limit that.
     pub async fn wait(&self, broker: &Broker) {
         let (mut awaited, mut pause) = (None::<Vec<ProducerId>>, POLL[0]);
@@ -103,6 +111,7 @@ impl Outcomes {
                 let results = self.results.lock();
                 let awaited = awaited.get_or_insert_with(|| open.clone());
                 awaited.retain(|id| open.contains(id) && !results.contains_key(id));
+                self.has_open.store(!awaited.is_empty(), Relaxed);
                 if awaited.is_empty() {
                     return;
                 }

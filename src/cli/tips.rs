@@ -227,6 +227,8 @@ fn on_topic(command: &str) -> &'static str {
         "produce" | "topic copy" => "write",
         "consume" | "group reset-offsets" | "group delete-offsets" | "share redrive" => "read",
         "topic create" => "create",
+        // Only --replace needs the second.
+        "topic restore" => "create,delete",
         "topic delete" | "topic delete-records" => "delete",
         "topic add-partitions" => "alter",
         "topic alter" | "config alter" => "alter-configs",
@@ -264,6 +266,7 @@ fn on_cluster(command: &str) -> &'static str {
         "config alter" | "quota set" | "quota remove" => "alter-configs",
         "config describe" | "quota list" => "describe-configs",
         "acl list" | "acl why" | "user list" => "describe",
+        "topic restore" => "alter",
         "link create" | "link alter" | "link promote" | "link delete" => "alter",
         _ if moves_or_votes(command) => "alter",
         _ if [

@@ -130,7 +130,7 @@ impl Backup {
 }
 
 /// What the bucket can bring back. The fields are those of the JSON of `klamm backup list`.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct Contents {
     /// The oldest first.
     pub restore_points: Vec<RestorePoint>,

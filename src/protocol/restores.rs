@@ -111,6 +111,8 @@ fields! {
         [tag 0] is_closing: bool,
         /// The bytes that a restore may write on the node; −1 if that is unknown.
         [tag 1] room: i64 = -1,
+        /// The objects whose records the restore has left out, since the nodes started.
+        [tag 2] skipped_objects: i32,
     }
 
     BeginRestoreRequest {

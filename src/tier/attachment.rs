@@ -86,6 +86,10 @@ impl Bucket for Attachment {
         })
     }
 
+    fn is_temporary(&self) -> bool {
+        self.0.upgrade().is_some_and(|tier| tier.is_temporary)
+    }
+
     fn close(&self, topic: ClosingTopic) {
         if let Some(tier) = self.0.upgrade() {
             tier.close(topic);

@@ -21,12 +21,15 @@ use crate::format::ending::{EndedPartition, Ending};
 use crate::format::names::ending_path;
 use crate::locks::Ranked;
 use crate::troubles::{Failing, SHORTEST_PAUSE};
+use klamm_base::concerns::Concern;
 use klamm_base::events::{Event, Kind};
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::deleted_topics::DeletedTopic;
 use klamm_base::tasks::{blocking, join_many, spawn_isolated};
+use klamm_base::words::plural;
 use klamm_broker::closing::ClosingTopic;
 use klamm_protocol::bucket::{ChangeBucketRequest, WholePartition};
+use klamm_protocol::node_state::CLOSING_TOPICS;
 use klamm_replica::partition::{ClosedPartition, Partition};
 
 /// Of all deleted topics. Small uploads mostly wait for the store.
@@ -58,13 +61,13 @@ struct Running(Arc<Tier>, TopicId);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.0.closings.running.lock().remove(&self.1);
+        self.0.set_closing(self.1, false);
     }
 }
 
 impl Tier {
     pub(crate) fn close(self: Arc<Self>, topic: ClosingTopic) {
-        self.closings.running.lock().insert(topic.id);
+        self.set_closing(topic.id, true);
         let running = Running(self.clone(), topic.id);
         let _on_runtime = self.runtime.enter();
         spawn_isolated(self.tasks.track_future(async move {
@@ -76,6 +79,24 @@ impl Tier {
                 () = tier.stop.cancelled() => tier.report_loss(&deleted.name, "the node has stopped"),
             }
         }));
+    }
+
+    fn set_closing(&self, id: TopicId, is_closing: bool) {
+        let mut running = self.closings.running.lock();
+        match is_closing {
+            true => running.insert(id),
+            false => running.remove(&id),
+        };
+        let concern = (!running.is_empty()).then(|| Concern {
+            problem: format!(
+                "Node {} is still uploading the end of {}, or waits for open transactions in them.",
+                self.broker.id,
+                plural(running.len() as i64, "deleted topic")
+            ),
+            advice: "Keep it running, or a restore may lack records. `klamm transaction list` shows the open transactions.".into(),
+        });
+        let concerns = self.broker.concerns();
+        concerns.replace(CLOSING_TOPICS, concern.map(|it| (String::new(), it)));
     }
 
     pub(crate) fn is_closing(&self, id: TopicId) -> bool {
@@ -122,9 +143,13 @@ impl Tier {
         // They come when this node shows the deletion, so no later marker reaches the topic.
         ending.positions = topic.positions.await;
         let stopping = &self.closings.is_stopping;
-        stopping
-            .run_until_cancelled(topic.outcomes.wait(&self.broker))
-            .await;
+        let waiting = stopping.run_until_cancelled(topic.outcomes.wait(&self.broker));
+        if waiting.await.is_none() && topic.outcomes.may_lack_some() {
+            self.report_loss(
+                &topic.deleted.name,
+                "the node has stopped before its open transactions ended",
+            );
+        }
         ending.outcomes = topic.outcomes.known();
         if ending == Ending::default() {
             return;
@@ -141,6 +166,8 @@ impl Tier {
         let whole = ending
             .partitions
             .iter()
+            // Another node may have the outcome.
+            .filter(|(_, ended)| ended.saved.open.is_empty())
             .map(|(number, ended)| WholePartition {
                 topic_id: topic.id,
                 partition: *number,
@@ -150,7 +177,7 @@ impl Tier {
             whole: whole.collect(),
             ..ChangeBucketRequest::default()
         };
-        // Only `klamm backup list` needs it: a restore reads the endings.
+        // It only saves `klamm backup list` from reading the endings.
         let _ = self.change(&self.broker.controller, request).await;
     }
 

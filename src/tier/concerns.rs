@@ -44,19 +44,16 @@ impl Tier {
     }
 
     fn forget_past_troubles(&self) {
+        let image = self.broker.metadata.image();
         let folders = self.troubles.lock().folders();
         for folder in folders {
-            let state = self
-                .uploader
-                .led
-                .lock()
-                .get(&folder)
-                .map(|led| led.state.clone());
-            let manifest = state
-                .as_ref()
-                .and_then(|it| it.uploads.as_ref()?.manifest.as_ref());
+            let topic = image.topic_by_id(folder.topic_id);
+            let state = topic
+                .and_then(|topic| topic.partition(folder.partition))
+                .filter(|it| it.leader == self.broker.id);
+            let manifest = state.and_then(|it| it.uploads()?.manifest.as_ref());
             self.troubles.lock().forget(folder, |bad| {
-                let (Some(state), Some(manifest)) = (&state, manifest) else {
+                let (Some(state), Some(manifest)) = (state, manifest) else {
                     return true;
                 };
                 let is_replaced =
@@ -98,6 +95,20 @@ impl Tier {
             ),
             advice: obstacle.advice,
         })
+    }
+
+    /// Why the last attempt of an upload has failed, even if that has not lasted yet.
+    pub(crate) fn upload_failure(&self) -> Option<String> {
+        let of_partition = (self.uploader.led.lock().values())
+            .find_map(|led| Some(led.failing.as_ref()?.why.clone()));
+        let of_cluster = self
+            .troubles
+            .lock()
+            .cluster
+            .as_ref()
+            .map(|it| it.why.clone());
+        let obstacle = self.obstacle().map(|it| it.problem);
+        obstacle.or(of_partition).or(of_cluster)
     }
 
     fn failing(&self) -> Option<Concern> {
@@ -236,7 +247,7 @@ impl Tier {
         } else {
             ""
         };
-        let remedy = if self.broker.metadata.image().own_claim().is_some() {
+        let remedy = if !bad.is_missing || self.broker.metadata.image().own_claim().is_some() {
             "Bring the object back, for example from an earlier version, and remove rules that let objects of the bucket expire."
         } else {
             "The cluster that owns the bucket has probably deleted these records since the restore."
@@ -250,7 +261,7 @@ impl Tier {
                 folder.path(bad.object)
             ),
             advice: format!(
-                "{remedy} Consumers wait at these records. To give up these and all earlier ones, run `klamm topic delete-records {}:{} --offset {}`.",
+                "{remedy} Consumers wait at these records. `klamm topic restore {0} --as NAME --latest --accept-missing` copies all other uploads. To give up these records and all earlier ones, run `klamm topic delete-records {0}:{1} --offset {2}`.",
                 name.topic, name.partition, offsets.end
             ),
         }

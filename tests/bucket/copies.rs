@@ -3,17 +3,14 @@
 use serde_json::json;
 
 use super::points::{backup_now, committed};
-use super::restore::{DEFAULT_INTERVAL, restored};
+use super::restore::{DEFAULT_INTERVAL, offsets, restored};
 use super::*;
 use crate::cli::served::Served;
 use crate::support::cluster::Cluster;
 use crate::transactions::by_hand::{Speaks, Txn, patiently};
 
 fn temporary(directory: &Directory, more: &str) -> String {
-    format!(
-        "--from-bucket {} --listen 127.0.0.1:0 {more}",
-        directory.url()
-    )
+    format!("--from-bucket {} {more}", directory.url())
 }
 
 #[test]
@@ -77,7 +74,7 @@ fn the_temporary_copy_of_a_secured_cluster_is_secured() {
     let original = Served::start(
         &at,
         &format!(
-            "--listen 127.0.0.1:0 --secure --data data --set {}",
+            "--listen 127.0.0.1:0 --secure --data data --set super.users=User:admin;User:root --set {}",
             directory.setting()
         ),
     );
@@ -86,9 +83,15 @@ fn the_temporary_copy_of_a_secured_cluster_is_secured() {
     at.ok(&format!("topic create news salaries {admin}"));
     at.ok_with("hello\n", &format!("produce news {admin}"));
     at.ok(&format!("user create bob --new-password-file pw {admin}"));
+    at.ok(&format!("user create root --new-password-file pw {admin}"));
     at.ok(&format!("acl allow bob read news {admin}"));
     at.ok(&format!("backup now {admin}"));
     original.stop();
+    at.file("klamm.toml", "listeners = 'SASL_SSL://127.0.0.1:0'");
+    at.ok(&format!(
+        "backup restore --from-bucket {} --config klamm.toml --dry-run",
+        directory.url()
+    ));
     let copy = Served::start_temporary(&at, &temporary(&directory, "--data copy"));
     let stranger = format!("-b {} --timeout 2", copy.address());
     assert_ne!(at.run(&format!("topic list {stranger}")).code, Some(0));
@@ -105,6 +108,10 @@ fn the_temporary_copy_of_a_secured_cluster_is_secured() {
         &format!("consume salaries --from-beginning -e {bob}"),
         &["salaries"],
     );
+    at.ok(&format!(
+        "consume salaries --from-beginning -e {}",
+        bob.replace("bob", "root")
+    ));
 }
 
 #[test]
@@ -186,4 +193,41 @@ fn a_node_with_a_copy_of_the_bucket_is_a_problem() {
             .then_some(())
     });
     assert_eq!(at.run("backup status").code, Some(1));
+}
+
+#[test]
+fn damage_is_named_or_becomes_a_gap_in_every_kind_of_restore() {
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok("topic create t");
+    for offset in 0..3 {
+        write(&mut site.client, "t", offset..offset + 1);
+        backup_now(&site.at);
+    }
+    site.node.kill();
+    let part = &directory.objects(".log")[1];
+    let mut bytes = fs::read(part).unwrap();
+    bytes[100] ^= 1;
+    fs::write(part, bytes).unwrap();
+    let name = part.file_name().unwrap().to_str().unwrap();
+
+    let (new, report) = restored(&site.at, &directory, "--accept-missing");
+    assert!(report["missing_objects"].to_string().contains(name));
+    assert_eq!(offsets(&new.at, "t"), [0, 2]);
+
+    let accepting = Served::start_temporary(&site.at, &temporary(&directory, "--accept-missing"));
+    assert!(accepting.said().contains(name));
+    assert_eq!(
+        offsets(&Terminal::of(accepting.address().to_string()), "t"),
+        [0, 2]
+    );
+
+    let copy = Served::start_temporary(&site.at, &temporary(&directory, ""));
+    let at = Terminal::of(copy.address().to_string());
+    eventually("the problem", || {
+        at.run("consume t --offset 1 --timeout-ms 500");
+        at.run("cluster status").stdout.contains(name).then_some(())
+    });
+    let said = at.ok("topic restore t --as rest --latest --accept-missing");
+    assert!(said.contains("1 damaged object"), "{said}");
+    assert_eq!(offsets(&at, "rest"), [0, 2]);
 }

@@ -131,8 +131,12 @@ fn the_deletion_does_not_wait_for_the_store_and_the_files_wait_for_their_upload(
     site.at.ok("topic create t");
     write(&mut site.client, "t", 0..1);
     assert!(has_files(&site));
+    let status = site.at.run("cluster status --can-stop 1");
+    assert!((status.stdout + &status.stderr).contains("the end of a deleted topic"));
     mock.hold(false);
     site.at.ok("topic restore t --replace");
+    site.at
+        .fails(1, "topic restore t --replace", &["restored already"]);
     assert_reads(&mut site.client, "t", 0..40);
     eventually("the removal of the files", || {
         (!has_files(&site)).then_some(())
@@ -193,5 +197,51 @@ fn the_topic_of_the_schemas_is_restored_beside_the_registry() {
         committed(&site.at, "earlier-schemas")
             .concat()
             .contains("int")
+    );
+}
+
+#[test]
+fn a_topic_is_not_called_complete_without_the_outcomes_of_its_transactions() {
+    let (mut site, _directory) = Site::with_directory(&[DEFAULT_INTERVAL, LONG_RETENTION]);
+    site.at.ok("topic create known unknown");
+    backup_now(&site.at);
+    let mut all = ["known", "unknown"].map(|topic| {
+        let mut txn = Txn::init(&mut site.client, topic, Speaks::V2);
+        txn.send(&mut site.client, topic, 0, "open").unwrap();
+        site.client.delete_topic(topic);
+        txn
+    });
+    all[0].end(&mut site.client, true);
+    let states = |at: &Terminal| {
+        let listed = at.json("backup list");
+        [0, 1].map(|n| listed["deleted_topics"][n]["is_complete"] == true)
+    };
+    eventually("the outcome", || states(&site.at)[0].then_some(()));
+    site.node.stop();
+    site.start_again();
+    assert_eq!(states(&site.at), [true, false]);
+    assert!(
+        site.at
+            .ok("cluster events")
+            .contains("before its open transactions ended")
+    );
+}
+
+#[test]
+fn replace_deletes_no_topic_while_uploads_fail() {
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok("topic create t");
+    write(&mut site.client, "t", 0..1);
+    let point = backup_now(&site.at);
+    site.at.ok("topic create blocked");
+    let id = site.at.json("topic describe blocked")[0]["id"].clone();
+    // A file is in the place of its folder.
+    fs::write(directory.root().join(id.as_str().unwrap()), "").unwrap();
+    write(&mut site.client, "blocked", 0..1);
+    site.at.run("backup now");
+    site.at.fails(
+        1,
+        &format!("topic restore t --at {point} --replace"),
+        &["uploads fail"],
     );
 }

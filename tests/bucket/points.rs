@@ -278,7 +278,11 @@ fn a_key_that_was_deleted_after_the_restore_point_does_not_return_beside_later_r
     let (new, _) = restored(&site.at, &directory, "");
     assert_eq!(committed(&new.at, "table"), ["old", "", "", ""]);
     let (latest, _) = restored(&new.at, &directory, "--latest");
-    assert!(!committed(&latest.at, "table").contains(&"old".into()));
+    let lines = latest
+        .at
+        .ok("consume table --from-beginning -e -f '%k:%v\\n'");
+    let last = lines.lines().rfind(|line| line.starts_with("gone:"));
+    assert_ne!(last, Some("gone:old"));
 }
 
 #[test]

@@ -103,7 +103,7 @@ fn records_offsets_schemas_and_settings_come_back() {
     assert!(new.at.ok("topic describe t").contains("77777"));
 
     write(&mut new.client, "tiered", 42..80);
-    new.await_status("--take-over");
+    new.await_status("klamm backup take-over");
     assert_eq!(new.offset("tiered", EARLIEST_LOCAL), 42);
     assert_eq!(files(&directory.root()), before);
     new.at.ok("cluster bucket --take-over --yes");
@@ -132,7 +132,7 @@ fn a_deleted_topic_comes_back_with_the_time_before_its_deletion() {
     site.at.fails(
         1,
         &format!("{recover} --at '1d ago'"),
-        &["no snapshot from that time"],
+        &["no backup from that time"],
     );
     let options = format!("--topics t --at {}", report["snapshot_time"]);
     let (mut new, _) = restored(&site.at, &directory, &options);
@@ -225,7 +225,7 @@ fn a_restore_names_the_access_that_returns_and_gives_no_schema_id_again() {
     let time = site.at.json("backup now")["restore_point"].clone();
     let register = |site: &Site, schema: &str| {
         let answer =
-            Http::to(site.node.address()).post("/subjects/s/versions", &json!({"schema": schema}));
+            Http::to(site.node.address()).post("/subjects/s/versions", json!({"schema": schema}));
         answer.ok()["id"].as_i64().unwrap()
     };
     let given = register(&site, "\"int\"");
@@ -471,14 +471,21 @@ fn the_event_about_a_lost_compacted_log_says_how_to_restore_it() {
     site.node.start_again();
     let told = eventually("the event", || {
         let events = site.at.run("cluster events").stdout;
-        Some(events.split_once("`--at ")?.1.split_once('`')?.0.to_owned())
+        Some(
+            events
+                .split_once("` with `")?
+                .1
+                .split_once('`')?
+                .0
+                .to_owned(),
+        )
     });
     await_uploads(&site.at, &directory, |it| {
         offsets_of(it, "t").is_some_and(|it| it.is_empty())
     });
-    for time in [told, lost_at.to_string()] {
+    for options in [told, format!("--at {lost_at}")] {
         let at = Terminal::without_broker();
-        let (mut new, _) = restored(&at, &directory, &format!("--at {time}"));
+        let (mut new, _) = restored(&at, &directory, &options);
         assert_reads(&mut new.client, "t", 0..31);
     }
 }

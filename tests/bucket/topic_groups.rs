@@ -6,7 +6,7 @@ use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ShareGroupHeartbea
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{ClientConfig, Message};
 
-use super::restore::{DEFAULT_INTERVAL, await_snapshot, offsets_of};
+use super::restore::{DEFAULT_INTERVAL, await_uploads, offsets_of};
 use super::*;
 use crate::support::everyday::text;
 use crate::support::share::{ACCEPT, GROUP, Session, create_group};
@@ -58,21 +58,21 @@ fn offsets_of_an_earlier_topic_with_the_same_name_do_not_return() {
     site.client.delete_topic("t");
     site.at.ok("topic create t");
     write(&mut site.client, "t", 0..40);
-    await_snapshot(&site.at, &directory, |it| {
+    await_uploads(&site.at, &directory, |it| {
         offsets_of(it, "t").is_some_and(|it| it.end > 30)
     });
-    let report = site.at.json("topic restore t --as copy");
+    let report = site.at.json("topic restore t --as copy --latest");
     assert_eq!(report["complete_to"], point);
     assert_eq!(patiently(|| site.client.committed("g", "copy")), Ok(-1));
 }
 
-/// The consumer has read records that the backup lacks.
+/// The consumer has read records that the restore point lacks.
 fn assert_running_consumer_skips_and_repeats_nothing(protocol: &str) {
     let (mut site, _directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
     site.at.ok("topic create t");
     write(&mut site.client, "t", 0..2);
     assert_eq!(site.client.commit("g", "t", 2), None);
-    site.at.ok("backup now");
+    let point = site.at.json("backup now")["restore_point"].clone();
     write(&mut site.client, "t", 2..4);
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", site.node.bootstrap())
@@ -86,7 +86,7 @@ fn assert_running_consumer_skips_and_repeats_nothing(protocol: &str) {
     assert_eq!([(); 2].map(|()| eventually("a record", poll)), [2, 3]);
     site.client.delete_topic("t");
     std::thread::scope(|scope| {
-        let restore = scope.spawn(|| site.at.ok("topic restore t"));
+        let restore = scope.spawn(|| site.at.ok(&format!("topic restore t --at {point}")));
         while !restore.is_finished() {
             assert_eq!(poll(), None);
         }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::points::{backup_now, committed};
-use super::restore::{DEFAULT_INTERVAL, await_snapshot, has_topic, restored};
+use super::restore::{DEFAULT_INTERVAL, await_snapshot, await_uploads, has_topic, restored};
 use super::*;
 use crate::http::client::Http;
 use klamm_protocol::backup::{Action, RunBackupRequest};
@@ -140,12 +140,12 @@ fn a_cluster_that_takes_its_bucket_back_keeps_its_own_records() {
     site.client.produce("t", &[b"original"]);
     site.await_offset("t", EARLIEST_LOCAL, 2);
     site.node.stop();
-    copy.at.ok("cluster bucket --take-over --yes");
+    copy.at.ok("backup take-over --yes --accept-loss");
     copy.client.produce("t", &[b"copy"]);
     copy.client.produce("t", &[b"copy"]);
     copy.node.stop();
     site.start_again();
-    site.at.ok("cluster bucket --take-over --yes");
+    site.at.ok("backup take-over --yes --accept-loss");
     site.client.produce("t", &[b"later"]);
     site.await_offset("t", EARLIEST_LOCAL, 3);
     assert_eq!(committed(&site.at, "t"), ["shared", "original", "later"]);
@@ -163,7 +163,7 @@ fn a_node_with_an_empty_disk_is_told_to_restore_and_hides_no_earlier_topic() {
     site.tiered("earlier", &[1]);
     site.node.stop();
     let empty = Site::of(Site::launch(&[directory.setting()], &[]).start());
-    empty.await_status("klamm cluster recover --from-bucket");
+    empty.await_status("klamm backup restore");
     empty.at.ok("cluster bucket --take-over --yes");
     let report = await_snapshot(&site.at, &directory, |it| !has_topic(it, "earlier"));
     assert_eq!(report["former_topics"], json!(["earlier"]));
@@ -278,7 +278,7 @@ fn a_schema_does_not_wait_behind_a_throttled_upload() {
         .post("/subjects/s/versions", json!({"schema": "\"int\""}))
         .ok();
     site.await_offset("_schemas", LAST_UPLOADED, 0);
-    await_snapshot(&site.at, &directory, |it| has_topic(it, "_schemas"));
+    await_uploads(&site.at, &directory, |it| has_topic(it, "_schemas"));
     site.node.kill();
 }
 

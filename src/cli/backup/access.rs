@@ -11,14 +11,19 @@ use tokio::time::sleep;
 
 use crate::error::{CliError, Result};
 use crate::output::note;
+use crate::startup::given::Given;
 use crate::{files, startup};
 use klamm_base::config::bucket_url::BucketUrl;
+use klamm_base::config::load::variable_of;
 use klamm_base::config::{BrokerConfig, Inputs, load};
 use klamm_tier::restore::{OnProgress, Progress, RestoreError};
 use klamm_tier::store::{self, Objects};
 
 /// Without a terminal, progress is a line after each such time.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// How the keys of the store begin.
+const OF_STORE: &str = "rsm.config.";
+const OF_RESTORE: [&str; 3] = ["node.id", "schema.registry.topic", "log.dir.min.free.bytes"];
 
 #[derive(Args)]
 pub struct Direct {
@@ -48,6 +53,21 @@ pub fn parse_url(url: &str) -> Result<BucketUrl> {
     BucketUrl::parse(url).map_err(|why| CliError::failed(format!("--from-bucket: {why}")))
 }
 
+/// Keeps the settings of the store, these keys, and the command line. The other settings may be valid only on
+/// the nodes, or with `--secure`.
+pub fn keep_only(inputs: &mut Inputs, keys: &[&str]) {
+    let kept = Given::of(inputs).file_with(|key| key.starts_with(OF_STORE) || keys.contains(&key));
+    if let Some(((_, text), kept)) = inputs.file.as_mut().zip(kept) {
+        *text = kept;
+    }
+    let (any, of_store) = (variable_of(""), variable_of(OF_STORE));
+    inputs.environment.retain(|(name, _)| {
+        !name.starts_with(&any)
+            || name.starts_with(&of_store)
+            || keys.iter().any(|key| *name == variable_of(key))
+    });
+}
+
 pub fn open(
     url: &BucketUrl,
     file: Option<&Path>,
@@ -55,11 +75,12 @@ pub fn open(
 ) -> Result<(Objects, BrokerConfig)> {
     let file =
         file.map(|path| Ok::<_, CliError>((path.display().to_string(), files::read_text(path)?)));
-    let inputs = Inputs {
+    let mut inputs = Inputs {
         file: file.transpose()?,
         set: set.to_vec(),
         ..startup::of_environment()
     };
+    keep_only(&mut inputs, &OF_RESTORE);
     let settings = load(inputs).map_err(|problems| {
         note(problems.to_string());
         CliError::failed("the configuration is wrong")

@@ -216,7 +216,7 @@ impl Verify {
         })?;
         if self.at.is_none() {
             note(
-                "Deleted topics were not read. To check that one can return, run 'klamm topic restore TOPIC --dry-run'.",
+                "Deleted topics were not read. 'klamm topic restore TOPIC --dry-run' checks that the objects of one exist.",
             );
         }
         let tip = match self.at {

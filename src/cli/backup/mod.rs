@@ -3,7 +3,7 @@
 pub mod access;
 mod actions;
 mod list;
-mod report;
+pub mod report;
 pub mod restore;
 pub mod state;
 pub mod status;

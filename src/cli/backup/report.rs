@@ -12,8 +12,9 @@ use klamm_base::coordinator_topics::{self, is_never_uploaded};
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::visible::escaped;
 use klamm_client::bucket::Contents;
+use klamm_client::status::tolerance::some_of;
 use klamm_client::times::shown;
-use klamm_client::words::{list, plural, size};
+use klamm_client::words::{list, plural, quoted, size};
 use klamm_tier::restore::{Plan, PlannedPartition, Restored};
 
 #[derive(Serialize)]
@@ -60,12 +61,20 @@ pub struct Report {
     pub later_offsets: Offset,
     /// Deleted topics that are not restored, but that the bucket has.
     pub deleted_topics: BTreeSet<String>,
+    /// Topics that --topics has not chosen.
+    pub left_out_topics: Vec<String>,
     pub lowered_offsets: usize,
     pub damaged_snapshots: Vec<String>,
     pub missing_objects: Vec<MissingObject>,
     /// Objects whose records were left out.
     pub skipped_objects: Vec<String>,
     pub topics: Vec<TopicReport>,
+    /// The time of the last upload that counts.
+    #[serde(skip)]
+    at: TimestampMs,
+    /// All records were read, so no damage is unknown.
+    #[serde(skip)]
+    is_verified: bool,
 }
 
 #[derive(Serialize)]
@@ -101,7 +110,7 @@ impl Report {
     pub fn of(plan: &Plan, contents: &Contents, url: &BucketUrl) -> Self {
         let (basis, image) = (&plan.basis, &plan.basis.snapshot.image);
         let access = plan.returning_access();
-        let is_restored = |name: &str| plan.partitions.iter().any(|it| *it.name.topic == *name);
+        let restored: BTreeSet<&str> = plan.partitions.iter().map(|it| &*it.name.topic).collect();
         let deleted = contents
             .deleted_topics
             .iter()
@@ -174,7 +183,13 @@ impl Report {
                 .map(|(name, _)| name.clone())
                 .collect(),
             later_offsets: later_offsets(plan),
-            deleted_topics: deleted.filter(|name| !is_restored(name)).collect(),
+            deleted_topics: deleted.filter(|name| !restored.contains(&**name)).collect(),
+            left_out_topics: (image.topics().iter())
+                .filter(|it| !restored.contains(&*it.name))
+                .map(|it| it.name.to_string())
+                .collect(),
+            at: plan.at,
+            is_verified: plan.wish.accepts_missing,
             lowered_offsets: 0,
             damaged_snapshots: basis.damaged.clone(),
             missing_objects: missing.collect(),
@@ -215,21 +230,24 @@ impl Report {
         let mut text = format!(
             "The cluster {} at {}: {}, {}, {}.\n",
             self.original_cluster_id,
-            shown(self.snapshot_time),
+            shown(self.at),
             plural(self.topics.len() as i64, "topic"),
             plural(self.users as i64, "user"),
             plural(self.acls as i64, "ACL"),
         );
-        if !self.damaged_snapshots.is_empty() {
-            text += &format!(
-                "Newer metadata is damaged: {}.\n",
-                list(&self.damaged_snapshots)
-            );
-        }
+        text += &self.damaged_metadata();
         if !self.topics.is_empty() {
             text += &format!("\n{}\n", table.render());
         }
         text += &self.verdict();
+        if !self.is_verified
+            && self
+                .topics
+                .iter()
+                .any(|it| it.has_backup && !it.is_compacted)
+        {
+            text += "Records that stay in the bucket are not checked for damage. `klamm backup verify` does that.\n";
+        }
         text += &self.left_out();
         text += &self.returning_access();
         if let Some(time) = self.former_time {
@@ -240,6 +258,33 @@ impl Report {
             );
         }
         text
+    }
+
+    /// What differs from a complete restore point of the present users, for a temporary copy.
+    pub fn warnings(&self) -> String {
+        let is_whole = !self.may_be_torn
+            && self.missing_objects.is_empty()
+            && self.complete_to == self.restore_point;
+        let verdict = if is_whole {
+            String::new()
+        } else {
+            self.verdict()
+        };
+        self.damaged_metadata() + &verdict + &self.lost_objects() + &self.returning_access()
+    }
+
+    fn damaged_metadata(&self) -> String {
+        match &self.damaged_snapshots[..] {
+            [] => String::new(),
+            damaged => format!("Newer metadata is damaged: {}.\n", list(damaged)),
+        }
+    }
+
+    fn lost_objects(&self) -> String {
+        match &self.skipped_objects[..] {
+            [] => String::new(),
+            lost => format!("The records of these objects are lost: {}.\n", list(lost)),
+        }
     }
 
     fn names(&self, is_chosen: impl Fn(&TopicReport) -> bool) -> Option<String> {
@@ -258,9 +303,9 @@ impl Report {
             .map(|it| format!(", except {it}, whose uploads were off"))
             .unwrap_or_default();
         let mut text = match self.complete_to {
-            _ if !self.missing_objects.is_empty() => "The backup is incomplete, because objects are missing.\n".into(),
+            _ if !self.missing_objects.is_empty() => "The backup is incomplete, because objects are missing or damaged.\n".into(),
             Some(time) => format!("The backup is complete up to {}{except}.\n", shown(time)),
-            None => "It is unknown up to which time the backup is complete: some partitions were still waiting for their first upload.\n".into(),
+            None => "It is unknown up to which time the backup is complete: some partitions had no upload yet.\n".into(),
         };
         let Some(time) = self.restore_point.filter(|_| !self.may_be_torn) else {
             return text
@@ -272,7 +317,7 @@ impl Report {
             text += &format!(
                 "Transactions and groups are as they were at the restore point {}, which lacks records of {}.\n",
                 shown(time),
-                list(&self.partitions_behind)
+                some_of(self.partitions_behind.iter())
             );
         }
         text
@@ -297,6 +342,12 @@ impl Report {
                     ". --latest restores all uploads, but can tear transactions, and put applications ahead of their records.\n"
                 }
             };
+        }
+        if !self.left_out_topics.is_empty() {
+            text += &format!(
+                "These topics are left out: {}. `klamm topic restore` brings them back afterwards, with the offsets of their groups.\n",
+                some_of(self.left_out_topics.iter())
+            );
         }
         if !self.deleted_topics.is_empty() {
             text += &format!(
@@ -334,7 +385,7 @@ impl Report {
         text
     }
 
-    pub fn next_steps(&self, dir: &Path) -> String {
+    pub fn next_steps(&self, dir: &Path, config: Option<&Path>) -> String {
         let mut text = format!(
             "Restored as the cluster {}.\n",
             self.cluster_id.as_deref().unwrap_or_default()
@@ -343,16 +394,14 @@ impl Report {
             let offsets = plural(self.lowered_offsets as i64, "committed offset");
             text += &format!("Lowered {offsets} to the end of the restored records.\n");
         }
-        if !self.skipped_objects.is_empty() {
-            text += &format!(
-                "The records of these objects are lost: {}.\n",
-                list(&self.skipped_objects)
-            );
-        }
+        text += &self.lost_objects();
+        let argument = |path: &Path| quoted(&path.to_string_lossy());
+        let config = config.map(|file| format!(" --config {}", argument(file)));
         text += &format!(
-            "\n1. Start the node with the configuration of the original nodes, which the backup does not have:\n     klamm serve --data {} --set remote.log.storage.url={}\n",
-            dir.display(),
-            self.url
+            "\n1. Start the node with the configuration of the original nodes, which the backup does not have:\n     klamm serve{} --data {} --set remote.log.storage.url={}\n",
+            config.unwrap_or_default(),
+            argument(dir),
+            quoted(&self.url)
         );
         if !self.node_settings.is_empty() {
             let settings: Vec<_> = self
@@ -369,9 +418,9 @@ impl Report {
             text += "   The cluster was secured, so the node needs the same security keys. If it used --secure, add\n   \
                      --secure --secret-file FILE. With another secret than the former one, clients need a new ca.pem.\n";
         }
-        text += "2. Add further nodes with the same configuration and --join. Then run `klamm cluster rebalance --raise 3`.\n\
-                 3. If the original cluster is stopped for good, run `klamm backup take-over`. Until then, this\n   \
-                 cluster only reads the bucket, and its new records have no backup.\n";
+        text += "2. If the original cluster is stopped for good, run `klamm backup take-over`. Until then, this\n   \
+                 cluster only reads the bucket, and its new records have no backup.\n\
+                 3. Add further nodes with the same configuration and --join. Then run `klamm cluster rebalance --raise 3`.\n";
         if !self.kept_configs.is_empty() {
             let configs: Vec<_> = self
                 .kept_configs
@@ -386,7 +435,7 @@ impl Report {
         let may_be_ahead = self.may_be_torn || !self.partitions_behind.is_empty();
         if let Some(time) = self.complete_to.filter(|_| may_be_ahead) {
             text += &format!(
-                "A group whose output may be lost can process its input again: `klamm group reset-offsets GROUP --all-topics --only-back --to-datetime '{}'`. If it had a lag then, choose a time that much earlier.\n",
+                "A group whose output may be lost can process its input again: `klamm group reset-offsets GROUP --all-topics --only-back --to-datetime '{}'`, and then with --execute. That works once the sessions of its former members have expired. If it had a lag then, choose a time that much earlier.\n",
                 shown(time)
             );
         }

@@ -63,7 +63,7 @@ pub struct Choice {
         requires = "from_bucket"
     )]
     topics: Vec<String>,
-    /// With --from-bucket: leave out the records of missing or damaged objects
+    /// With --from-bucket: read all objects, and leave out the records of missing or damaged ones
     #[arg(long, requires = "from_bucket")]
     accept_missing: bool,
 }
@@ -161,7 +161,7 @@ impl Options {
             private::keep_from_others(&[]);
         }
         report.add(write(objects, plan, target(dir, &config)).await?);
-        format.print(&report, || report.next_steps(dir))
+        format.print(&report, || report.next_steps(dir, self.config.as_deref()))
     }
 }
 

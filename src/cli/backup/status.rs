@@ -98,10 +98,13 @@ impl TakeOver {
                 ));
             }
             // A temporary copy refuses, and says why.
-            if !self.yes && !backup.is_temporary {
-                confirm(&backup).await?;
+            match (backup.is_temporary, self.yes) {
+                (true, _) => {}
+                (false, true) => note(question(&backup)),
+                (false, false) => confirm(&backup).await?,
             }
             client.take_bucket(self.accept_loss).await?;
+            note("This cluster has taken the bucket over. Its first restore point follows.");
             let deadline = Instant::now() + SETTLING;
             while backup.nodes.iter().any(|node| node.problem.is_some())
                 && Instant::now() < deadline

@@ -91,6 +91,8 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
     };
     let address = match &args.listen {
         Some(address) => Some(address.as_str()),
+        // The usual port may be that of the original, whose clients would come here.
+        None if args.from_bucket.is_some() && !given.has(LISTENERS) => Some("127.0.0.1:0"),
         None => (security.is_some() && !given.has(LISTENERS)).then_some("localhost:9092"),
     };
     let for_tests = temporary::DEFAULTS.into_iter().filter(|_| args.temporary);

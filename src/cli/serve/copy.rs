@@ -7,42 +7,44 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::backup::access::{self, parse_url};
+use crate::backup::report::Report;
 use crate::backup::restore::{self, Choice};
 use crate::error::Result;
 use crate::output::note;
-use crate::startup::given::Given;
 use klamm_base::config::def::bucket::URL;
-use klamm_base::config::load::variable_of;
 use klamm_base::config::{BrokerConfig, Inputs};
+use klamm_client::bucket::Contents;
 use klamm_client::times::shown;
 use klamm_tier::restore::{Plan, Wish};
 use klamm_tier::store::Objects;
 
-/// How the keys begin that a copy takes from the file and the environment.
-const OF_STORE: &str = "rsm.config.";
-
 /// Removes the other settings, except those on the command line.
 pub(super) fn keep_only_store(inputs: &mut Inputs, url: &str) {
-    let kept = Given::of(inputs).file_with(|key| key.starts_with(OF_STORE));
-    if let Some(((_, text), kept)) = inputs.file.as_mut().zip(kept) {
-        *text = kept;
-    }
-    let (any, of_store) = (variable_of(""), variable_of(OF_STORE));
-    inputs
-        .environment
-        .retain(|(name, _)| !name.starts_with(&any) || name.starts_with(&of_store));
+    access::keep_only(inputs, &[]);
     inputs.set.push(format!("{URL}={url}"));
+}
+
+/// `options` are those of a command.
+pub(super) fn explain_login(options: &str, config: &BrokerConfig) {
+    note(format!(
+        "The copy is secured, and has the SCRAM users and ACLs of its original. To connect, use {options}"
+    ));
+    if config.authorizer.super_users.is_empty() {
+        note("It has no super user. To name one, add --set super.users=User:NAME.");
+    }
 }
 
 /// What the bucket has for the copy.
 pub(super) struct Copy {
     objects: Objects,
     plan: Arc<Plan>,
+    report: Report,
 }
 
 impl Copy {
     pub async fn plan(url: &str, choice: &Choice, config: &BrokerConfig) -> Result<Self> {
-        let objects = access::objects(&parse_url(url)?, config)?;
+        let url = parse_url(url)?;
+        let objects = access::objects(&url, config)?;
         let wish = Wish {
             is_temporary: true,
             ..choice.wish(config)?
@@ -51,16 +53,22 @@ impl Copy {
         restore::check_complete(&plan)?;
         Ok(Self {
             objects,
+            report: Report::of(&plan, &Contents::default(), &url),
             plan: Arc::new(plan),
         })
     }
 
-    pub fn is_secured(&self) -> bool {
-        self.plan.protection().is_secured()
+    /// As `key=value`. `None` if the original is open.
+    pub fn rights(&self) -> Option<[String; 2]> {
+        let protection = self.plan.protection();
+        let rights = protection
+            .rights()
+            .map(|(key, value)| format!("{key}={value}"));
+        protection.is_secured().then_some(rights)
     }
 
     /// Fills the first data directory.
-    pub async fn write(self, config: &BrokerConfig) -> Result {
+    pub async fn write(mut self, config: &BrokerConfig) -> Result {
         let dir = Path::new(&config.node.data_dirs()[0]);
         let time = shown(self.plan.at);
         let state = match self.plan.basis.takes_all {
@@ -72,9 +80,8 @@ impl Copy {
         note(format!(
             "This is a temporary copy of {state}. It only reads the bucket, and its links are paused."
         ));
-        for object in restored.skipped {
-            note(format!("The records of {object} are left out."));
-        }
+        self.report.add(restored);
+        self.report.warnings().lines().for_each(note);
         Ok(())
     }
 }

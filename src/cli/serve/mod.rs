@@ -211,10 +211,10 @@ pub fn run(mut args: ServeArgs) -> ExitCode {
         Ok(copy) => copy,
         Err(error) => return failed(&error),
     };
-    if copy.as_ref().is_some_and(Copy::is_secured)
-        && !Protection::of(&configuration.settings).is_secured()
-    {
-        args.secure = true;
+    if let Some(rights) = copy.as_ref().and_then(Copy::rights) {
+        args.secure |= !Protection::of(&configuration.settings).is_secured();
+        // Later values win.
+        args.set.splice(..0, rights);
         configuration = match configuration::read(&args) {
             Ok(configuration) => configuration,
             Err(problem) => return wrong(problem),
@@ -314,11 +314,12 @@ async fn serve(
             let image = node.broker().metadata.image();
             Some(secured.access(&server, own, has_returned, image.access()))
         });
-        if let Some(access) = access.as_ref().filter(|_| is_copy) {
-            note(format!(
-                "The copy is secured, and has the users of its original. To connect, use {}",
-                access.options
-            ));
+        if let Some((secured, own)) = secured
+            .as_ref()
+            .filter(|_| is_copy)
+            .zip(greeting::own_address(&node))
+        {
+            copy::explain_login(&secured.options_for("NAME", own), &config);
         }
         if is_temporary {
             greeting::say_address(&node);

@@ -87,7 +87,7 @@ impl Restore {
             replicas: self.replicas.unwrap_or(0),
         };
         let begun = begin(client, &request).await?;
-        let report = Report::of(&request, &begun);
+        let mut report = Report::of(&request, &begun);
         let findings = report.findings().join("\n") + "\n";
         if self.dry_run {
             return format.print(&report, || findings + "Nothing was changed.\n");
@@ -95,9 +95,13 @@ impl Restore {
         if !format.is_json() {
             print(&findings)?;
         }
-        wait(client, name, &begun).await?;
+        let skipped = wait(client, name, &begun).await?;
+        let loss = report
+            .add_skipped(skipped)
+            .map(|line| line + "\n")
+            .unwrap_or_default();
         format.print(&report, || {
-            format!("Restored topic {name}. {}\n", report.groups())
+            format!("{loss}Restored topic {name}. {}\n", report.groups())
         })
     }
 }
@@ -123,7 +127,8 @@ async fn begin(client: &Client, request: &RestoreTopicRequest) -> Result<Restore
     }
 }
 
-async fn wait(client: &Client, name: &str, begun: &RestoreTopicResponse) -> Result {
+/// Returns the number of objects that were left out.
+async fn wait(client: &Client, name: &str, begun: &RestoreTopicResponse) -> Result<i32> {
     let style = ProgressStyle::with_template("Restoring {bar:30} {percent}%, {eta} left");
     let bar = ProgressBar::new(begun.offsets as u64)
         .with_style(style.expect("the template is valid"))
@@ -136,7 +141,7 @@ async fn wait(client: &Client, name: &str, begun: &RestoreTopicResponse) -> Resu
             )));
         };
         if state.is_complete {
-            return Ok(());
+            return Ok(state.skipped_objects);
         }
         // A node that does not answer is missing in the sum.
         let copied = bar

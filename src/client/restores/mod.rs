@@ -8,6 +8,7 @@ use kafka_protocol::error::ParseResponseErrorCode;
 
 pub use self::report::Report;
 use crate::Client;
+use klamm_base::ErrorCode;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::{ClientError, ClientOptions};
@@ -78,8 +79,14 @@ impl Client {
                 Some(_) if response.is_closing => Ok(Attempt::Closing(response.error_message)),
                 Some(code) => {
                     let message = Some(&*response.error_message).filter(|it| !it.is_empty());
+                    // The missing right is one for the new topic.
+                    let is_of_name = code == ErrorCode::TopicAuthorizationFailed;
                     Err(ClientError::refused_with(
-                        subject(&request.name),
+                        subject(if is_of_name {
+                            &request.name
+                        } else {
+                            &request.source
+                        }),
                         code,
                         message,
                     ))
@@ -103,7 +110,7 @@ impl Client {
             let response = self.any().await?.send_version(&request, VERSION).await?;
             match response.error_code.err() {
                 None => Ok(Some(response)),
-                Some(klamm_base::ErrorCode::UnknownTopicId) => Ok(None),
+                Some(ErrorCode::UnknownTopicId) => Ok(None),
                 Some(code) => Err(ClientError::refused(subject(topic), code)),
             }
         })

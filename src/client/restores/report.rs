@@ -139,7 +139,7 @@ impl<'a> Report<'a> {
         }
         lines.extend(self.other_deletions.iter().map(|time| {
             format!(
-                "The backup has another topic {}, which was deleted. To restore that one, add --at {}.",
+                "The backup has another topic {}, which was deleted. `klamm backup list` shows its size. To restore that one, add --at {}.",
                 self.source,
                 shown(*time)
             )
@@ -166,7 +166,7 @@ impl<'a> Report<'a> {
             ),
             _ if self.later_offsets == 0 => format!("{known}. Later records may be missing."),
             (Scope::Point, None) => format!(
-                "{known}. The bucket has {}; --latest restores all uploads.",
+                "{known}. The bucket has {}; --latest without --at restores all uploads.",
                 plural(self.later_offsets, "later offset")
             ),
             (Scope::Uploads, None) => format!(
@@ -192,11 +192,21 @@ impl<'a> Report<'a> {
         }
         if self.missing_objects > 0 {
             lines.push(format!(
-                "The bucket lacks {} of it. Their records are left out, and consumers skip them.",
+                "The bucket lacks {} of it. Consumers skip those records.",
                 plural(self.missing_objects, "object")
             ));
         }
         lines
+    }
+
+    /// Damage is found only during the restore. Returns a sentence if more objects were left out than planned.
+    pub fn add_skipped(&mut self, objects: i32) -> Option<String> {
+        let damaged = Some(objects - self.missing_objects).filter(|count| *count > 0)?;
+        self.missing_objects = objects;
+        Some(format!(
+            "The restore has found {}, which `klamm cluster events` names. Consumers skip those records.",
+            plural(damaged, "damaged object")
+        ))
     }
 
     /// Where groups continue, as a sentence.

@@ -9,11 +9,14 @@ use crate::words::{list, plural};
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
-use klamm_protocol::node_state::{DOWNLOADING, NO_SUCCESSOR, RESTORING_TOPIC, SLOW_LOOKUPS};
+use klamm_protocol::node_state::{
+    CLOSING_TOPICS, DOWNLOADING, NO_SUCCESSOR, RESTORING_TOPIC, SLOW_LOOKUPS,
+};
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Warning {
-    /// `low_min_isr`, `cordoned`, `leaving`, `slow_lookups`, `restoring_topic`, `downloading` or `no_successor`.
+    /// `low_min_isr`, `cordoned`, `leaving`, `slow_lookups`, `restoring_topic`, `downloading`, `no_successor` or
+    /// `closing_topics`.
     pub kind: &'static str,
     pub message: String,
     pub advice: String,
@@ -40,6 +43,7 @@ pub(super) fn warning_kind(concern: &str) -> Option<&'static str> {
         RESTORING_TOPIC => Some("restoring_topic"),
         DOWNLOADING => Some("downloading"),
         NO_SUCCESSOR => Some("no_successor"),
+        CLOSING_TOPICS => Some("closing_topics"),
         _ => None,
     }
 }

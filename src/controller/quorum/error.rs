@@ -42,7 +42,7 @@ pub enum QuorumError {
     #[error("{} belongs to a voter but has neither metadata log nor snapshot; restore the files, or remove this node from the cluster and \
              add it again with an empty directory", dir.display())]
     LogMissing { dir: PathBuf },
-    #[error("'klamm cluster recover' was interrupted while it changed {}; repeat that command", dir.display())]
+    #[error("'klamm cluster recover' or 'klamm backup restore' was interrupted while it changed {}; repeat that command", dir.display())]
     Recovering { dir: PathBuf },
     #[error("{} has a record that this version of klamm cannot read: {source}", path.display())]
     Decode { path: PathBuf, source: DecodeError },

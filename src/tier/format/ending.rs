@@ -49,6 +49,12 @@ impl Ending {
         self.outcomes.extend(other.outcomes);
     }
 
+    /// Whether the endings of a topic with this many partitions have all records and outcomes.
+    pub fn is_whole(&self, partitions: usize) -> bool {
+        let mut open = self.partitions.values().flat_map(|it| &it.saved.open);
+        self.partitions.len() == partitions && open.all(|(id, _)| self.outcomes.contains_key(id))
+    }
+
     pub fn encode(&self) -> Bytes {
         frame(MAGIC, 0, |w| {
             w.list(&Vec::from_iter(&self.partitions), |w, (number, ended)| {

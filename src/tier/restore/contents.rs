@@ -1,18 +1,27 @@
 //! What the bucket can bring back: its restore points, and the topics that the cluster no longer has.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
+
+use futures_util::future::try_join_all;
 
 use super::RestoreError;
 use super::snapshots::{first_intact, read_catalog};
 use crate::catalog::Catalog;
+use crate::changes::config_of;
 use crate::fetch::if_intact;
+use crate::format::ending::EndedPartition;
 use crate::format::names::{CHECKS, Check, SnapshotKind, SnapshotName, topic_folder};
 use crate::store::{Objects, StoreError};
+use klamm_base::config::Settings;
 use klamm_base::coordinator_topics;
-use klamm_base::ids::{TimestampMs, TopicId};
+use klamm_base::ids::{NO_LEADER, TimestampMs, TopicId};
 use klamm_base::metadata::{MetadataImage, TopicImage};
+use klamm_controller::ClusterSettings;
 use klamm_protocol::backup::{DeletedTopic, ListBackupsResponse, ListedPoint};
+
+const MAX_READ_ENDINGS: usize = 64;
 
 /// A topic that was deleted, left out of a restore, or lost with the metadata.
 #[derive(Clone, Debug)]
@@ -50,7 +59,8 @@ pub(super) async fn list(
                 .image,
         ),
     };
-    let absent = absent_topics(objects, &catalog, &present).await?;
+    let mut absent = absent_topics(objects, &catalog, &present).await?;
+    read_endings(objects, &mut absent).await?;
     let deleted = absent.into_iter().map(|topic| DeletedTopic {
         name: topic.name,
         partitions: topic.partitions as i32,
@@ -63,6 +73,27 @@ pub(super) async fn list(
         deleted_topics: deleted.collect(),
         ..ListBackupsResponse::default()
     })
+}
+
+/// Corrects the newest deleted topics that the metadata does not call whole. It knows no outcomes of transactions.
+async fn read_endings(objects: &Objects, absent: &mut [AbsentTopic]) -> Result<(), StoreError> {
+    let doubtful = absent
+        .iter_mut()
+        .filter(|it| !it.is_whole && it.snapshot.is_none());
+    let mut doubtful = Vec::from_iter(doubtful);
+    doubtful.sort_unstable_by_key(|topic| Reverse(topic.last_seen_ms));
+    doubtful.truncate(MAX_READ_ENDINGS);
+    let reads = doubtful
+        .iter()
+        .map(|it| objects.ending(it.id, it.last_seen_ms));
+    let endings = try_join_all(Vec::from_iter(reads)).await?;
+    for (topic, ending) in doubtful.into_iter().zip(endings) {
+        if let Some(ending) = ending.filter(|it| it.is_whole(topic.partitions)) {
+            topic.is_whole = true;
+            topic.bytes = ending.partitions.values().map(EndedPartition::bytes).sum();
+        }
+    }
+    Ok(())
 }
 
 /// When the owner has last found its backup complete. `None` if it does not note that, like release 0.5.
@@ -146,7 +177,12 @@ async fn in_snapshots(
         // A restore that was given up must not hide its original.
         let gone = image.iter().flat_map(|image| {
             let topics = image.topics().iter();
-            topics.filter(|it| !image.is_being_restored(it.id))
+            let settings = ClusterSettings::of(NO_LEADER, &Settings::default(), image).settings;
+            topics.filter(move |it| {
+                let has_uploads = it.iter().any(|(_, it)| it.uploads().is_some());
+                !image.is_being_restored(it.id)
+                    && (has_uploads || config_of(&settings, image, &it.name).is_uploaded())
+            })
         });
         let gone = gone.filter(|topic| {
             present.topic_by_id(topic.id).is_none()

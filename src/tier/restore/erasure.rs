@@ -76,7 +76,7 @@ impl PlannedPartition {
         let (name, base) = (&self.name, first.base_offset);
         let delete = |end| {
             format!(
-                "to erase them, run `klamm topic delete-records {}:{} --offset {end}`",
+                "to erase them together with the kept records below offset {end}, run `klamm topic delete-records {}:{} --offset {end}`",
                 name.topic, name.partition
             )
         };

@@ -255,7 +255,7 @@ pub fn verify(
 ) -> BoxFuture<'static, Result<Verified, RestoreError>> {
     Box::pin(async move {
         let plan = Plan::read(&objects, wish, &on_progress).await?;
-        verify::verify(&objects, &plan, &rate, &on_progress).await
+        verify::verify(&objects, &plan.basis, &plan.partitions, &rate, &on_progress).await
     })
 }
 

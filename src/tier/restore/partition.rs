@@ -39,8 +39,8 @@ pub struct PlannedPartition {
     /// The offsets that it will have.
     pub start: Offset,
     pub end: Offset,
-    /// The end of the newest uploads, which the restore may leave out.
-    uploaded_end: Offset,
+    /// The offsets of the newest uploads, which the restore may leave out.
+    uploaded: Range<Offset>,
     /// All records that were acknowledged before this time are restored; 0 if that is unknown.
     pub complete_ms: TimestampMs,
     /// Objects that should be there. Without [`Wish::accepts_missing`], they prevent the restore.
@@ -122,7 +122,7 @@ impl Asked<'_> {
         let stays_in_bucket =
             self.wish.is_temporary && !own_topics::is_own(&self.name.topic, SCHEMAS);
         let mut planned = match &self.base {
-            Some(base) if stays_in_bucket && !self.takes_all => {
+            Some(base) if stays_in_bucket && !self.takes_all && !self.wish.accepts_missing => {
                 let mut planned = self.unread();
                 planned.take_base(base);
                 planned.summary = base.summary().cloned();
@@ -179,7 +179,7 @@ impl Asked<'_> {
             open: Vec::new(),
             start: 0,
             end: 0,
-            uploaded_end: 0,
+            uploaded: 0..0,
             complete_ms: self.base.as_ref().map_or(0, |base| base.complete_ms),
             missing: Vec::new(),
             accepts_missing: self.wish.accepts_missing,
@@ -230,7 +230,7 @@ impl Asked<'_> {
             }
         }
         if !takes_all || self.wish.at.is_some() {
-            planned.uploaded_end = self.uploaded_end(objects, &listing, known.sequence).await?;
+            planned.uploaded = self.uploaded(objects, &listing, known.sequence).await?;
         }
         planned.compare(&listing, known.sequence, &mut missing);
         missing.dedup();
@@ -276,24 +276,24 @@ impl Asked<'_> {
         Ok(())
     }
 
-    /// The end of the newest manifest after `sequence`; 0 without one.
-    async fn uploaded_end(
+    /// The offsets of the newest manifest after `sequence`; empty without one.
+    async fn uploaded(
         &self,
         objects: &Objects,
         listing: &Listing,
         sequence: i64,
-    ) -> Result<Offset, StoreError> {
+    ) -> Result<Range<Offset>, StoreError> {
         let Some(name) = listing
             .names(Kind::Manifest)
             .next()
             .filter(|name| name.sequence > sequence)
         else {
-            return Ok(0);
+            return Ok(0..0);
         };
         let manifest = if_intact(objects.manifest(self.folder, name).await)?;
         Ok(manifest
             .filter(|it| self.is_of_cluster(it))
-            .map_or(0, |it| it.end))
+            .map_or(0..0, |it| it.start..it.end))
     }
 
     fn complete_ms(&self, known: &Uploads, newest: Option<&Named>) -> TimestampMs {
@@ -467,6 +467,15 @@ impl PlannedPartition {
         });
     }
 
+    /// `start` is the first offset of the object's upload.
+    pub(super) fn add_damaged(&mut self, name: &str, start: Offset) {
+        let path = format!("{}/{name}", self.folder);
+        if !self.missing.contains(&path) {
+            self.missing.push(path);
+            self.first_gap = Some(self.first_gap.map_or(start, |gap| gap.min(start)));
+        }
+    }
+
     /// The first offset that the restore of a cluster writes to the disk. Consumers read the earlier ones from the
     /// bucket, where they would wait for a missing object.
     pub(super) fn local_start(&self) -> Offset {
@@ -480,7 +489,7 @@ impl PlannedPartition {
 
     /// The offsets that the bucket has after its end.
     pub fn later_offsets(&self) -> Offset {
-        (self.uploaded_end - self.end).max(0)
+        (self.uploaded.end - self.end.max(self.uploaded.start)).max(0)
     }
 
     /// The bytes that the restore of a cluster downloads.

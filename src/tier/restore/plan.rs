@@ -1,5 +1,6 @@
 //! The plan for a whole cluster: its partitions, its metadata, and what it leaves out.
 
+use std::collections::HashMap;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -7,6 +8,7 @@ use super::basis::Basis;
 use super::later::{self, ReturningAccess};
 use super::partition::PlannedPartition;
 use super::snapshots::{first_intact, read_catalog, refused};
+use super::verify::{Rate, verify};
 use super::wish::Wish;
 use super::{OnProgress, RestoreError, contents};
 use crate::catalog::Catalog;
@@ -71,11 +73,43 @@ impl Plan {
             .basis
             .plan(objects, &plan.wish, is_chosen, on_progress)
             .await?;
+        if plan.wish.accepts_missing {
+            plan.find_damage(objects, on_progress).await?;
+        }
         plan.at = plan.basis.time_of(&plan.wish, &plan.partitions);
         if newest_name.token == plan.basis.name.token && !plan.wish.is_temporary {
             plan.later_topics = plan.read_later_topics(objects, newest_name).await?;
         }
         Ok(plan)
+    }
+
+    /// Reads all records. Consumers would wait for ever at a damaged object that stays in the bucket.
+    async fn find_damage(
+        &mut self,
+        objects: &Objects,
+        on_progress: &OnProgress,
+    ) -> Result<(), RestoreError> {
+        let unlimited: Rate = Arc::new(|| i64::MAX);
+        let suspects = verify(
+            objects,
+            &self.basis,
+            &self.partitions,
+            &unlimited,
+            on_progress,
+        )
+        .await?
+        .suspects;
+        let mut planned: HashMap<(TopicId, i32), &mut PlannedPartition> =
+            (self.partitions.iter_mut())
+                .map(|it| ((it.folder.topic_id, it.folder.partition), it))
+                .collect();
+        for bad in suspects {
+            let partition = planned.get_mut(&(bad.topic_id, bad.partition));
+            partition
+                .expect("it was verified")
+                .add_damaged(&bad.name, bad.start);
+        }
+        Ok(())
     }
 
     fn is_chosen(&self, topic: &TopicImage) -> bool {

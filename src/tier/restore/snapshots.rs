@@ -45,7 +45,7 @@ pub(super) async fn first_intact(
             "bring one of them back, for example from an earlier version",
         ),
         None => refused(
-            "the bucket has no snapshot from that time or before",
+            "the bucket has no backup from that time or before",
             "`klamm backup list` shows the restore points; they stay for remote.log.delete.delay.ms",
         ),
     })

@@ -182,10 +182,7 @@ async fn origin_of(
         ..wish
     };
     if is_left_out && !wish.is_latest {
-        let point = catalog
-            .points()
-            .filter(|name| name.token == snapshot.token)
-            .next_back();
+        let point = catalog.points().rfind(|name| name.token == snapshot.token);
         let of_point = Wish {
             last_snapshot: point.map(|name| name.number).or(wish.last_snapshot),
             ..wish.clone()

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
+use super::basis::Basis;
 use super::partition::PlannedPartition;
 use super::pieces::{Unfetched, fetch};
-use super::plan::Plan;
 use super::{OnProgress, Progress, RestoreError};
 use crate::fetch::FetchError;
 use crate::format::names::Object;
@@ -33,28 +33,27 @@ pub struct Verified {
 
 pub(super) async fn verify(
     objects: &Objects,
-    plan: &Plan,
+    basis: &Basis,
+    partitions: &[PlannedPartition],
     rate: &Rate,
     on_progress: &OnProgress,
 ) -> Result<Verified, RestoreError> {
     on_progress(Progress::Verifying(
-        plan.partitions.iter().map(|it| it.bytes()).sum(),
+        partitions.iter().map(|it| it.bytes()).sum(),
     ));
     let mut all = Verified::default();
-    all.outcome.point_ms = plan.basis.point_name().map_or(0, |it| it.time);
-    all.outcome.obstacle = plan
-        .basis
+    all.outcome.point_ms = basis.point_name().map_or(0, |it| it.time);
+    all.outcome.obstacle = basis
         .damaged
         .first()
         .map(|path| format!("{path} is damaged"));
     let pace = Pace::default();
     for (is_small, parallel) in [(true, PARALLEL_SMALL), (false, PARALLEL_LARGE)] {
-        let chosen = plan
-            .partitions
+        let chosen = partitions
             .iter()
             .filter(|it| (it.bytes() <= SMALL_BYTES) == is_small);
         let reading: Vec<_> = chosen
-            .map(|it| verify_one(objects, plan, it, (&pace, rate), on_progress))
+            .map(|it| verify_one(objects, basis, it, (&pace, rate), on_progress))
             .collect();
         let mut results = stream::iter(reading).buffered(parallel);
         while let Some(one) = results.try_next().await? {
@@ -69,7 +68,7 @@ pub(super) async fn verify(
 
 async fn verify_one(
     objects: &Objects,
-    plan: &Plan,
+    basis: &Basis,
     planned: &PlannedPartition,
     (pace, rate): (&Pace, &Rate),
     on_progress: &OnProgress,
@@ -132,8 +131,7 @@ async fn verify_one(
         format!("{folder}/{} is {state}", it.name)
     });
     let is_behind = planned.is_uploaded
-        && plan
-            .basis
+        && basis
             .point_name()
             .is_some_and(|it| planned.complete_ms < it.time);
     let problems =

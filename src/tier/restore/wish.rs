@@ -61,10 +61,14 @@ pub fn check_room(
     if room >= needed {
         return Ok(());
     }
+    let each: Vec<String> = rooms
+        .iter()
+        .map(|room| size((*room).min(i64::MAX as u64) as i64))
+        .collect();
     let problem = format!(
-        "the restore needs {} of disk space, and only {} are free besides the space that is left to producers",
-        size(needed as i64),
-        size(room as i64)
+        "the restore needs {} of disk space for each replica, and the disks have {} besides the space that is left to producers",
+        size(bytes as i64),
+        each.join(", ")
     );
     Err(refused(problem, advice))
 }

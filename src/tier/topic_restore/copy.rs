@@ -86,7 +86,7 @@ impl Job {
                 records, skipped, ..
             } = piece.map_err(|error| match error {
                 RestoreError::Missing { .. } => {
-                    format!("{error}; bring it back, or restore again with --accept-missing")
+                    format!("{error}; bring it back, or delete the topic and restore it again with --accept-missing")
                 }
                 error => error.to_string(),
             })?;
@@ -115,6 +115,16 @@ impl Job {
 
     fn report_gap(&self, partition: &Partition, path: &str) {
         let (broker, name) = (&self.tier.broker, partition.name());
+        let (image, mut skipped) = (
+            broker.metadata.image(),
+            self.tier.topic_restores.skipped.lock(),
+        );
+        skipped.retain(|id, _| image.topic_by_id(*id).is_some());
+        skipped
+            .entry(self.topic_id)
+            .or_default()
+            .insert(path.to_owned());
+        drop(skipped);
         let message = format!(
             "The restore has left out the records of {path}, which is missing or damaged. Consumers skip them."
         );

@@ -47,6 +47,8 @@ pub(crate) struct TopicRestores {
     /// A client of this cluster, with the rights of the node.
     client: OnceLock<Client>,
     failures: Mutex<BTreeMap<Work, Option<Failing>>>,
+    /// The paths of the objects that were left out, by the restored topics.
+    skipped: Mutex<HashMap<TopicId, HashSet<String>>>,
 }
 
 impl Tier {

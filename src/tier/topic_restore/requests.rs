@@ -1,5 +1,6 @@
 //! RestoreTopic and DescribeRestore, on the node that gets them.
 
+use std::collections::HashSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -9,13 +10,13 @@ use tokio::time::{Instant, sleep, timeout};
 use super::rules::{self, Ages, refused};
 use crate::restore::{Found, Origin, PlannedPartition, RestoreError, TopicPlan, Wish, check_room};
 use crate::{CONTROLLER_TIMEOUT, Tier};
-use klamm_base::config::{Overrides, Settings, TopicConfig};
+use klamm_base::config::{Overrides, TopicConfig};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicId};
 use klamm_base::metadata::{MetadataImage, TopicImage};
 use klamm_base::tasks::blocking;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_broker::restores::Restores;
-use klamm_controller::{ClusterSettings, ControllerHandle};
+use klamm_controller::ControllerHandle;
 use klamm_protocol::links::Setting;
 use klamm_protocol::peer::{Purpose, VERSION};
 use klamm_protocol::restores::{
@@ -27,6 +28,8 @@ use klamm_protocol::restores::{
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a request waits for the last uploads of a deleted topic, before its sender hears of them.
 const CLOSING_PATIENCE: Duration = Duration::from_secs(3);
+/// A restore appends whole parts.
+const ROOM_IF_TIERED: u64 = 16 << 20;
 const CLOSING_POLL: Duration = Duration::from_millis(50);
 const MORE_ROOM: &str = "free some space, choose fewer replicas with --replicas, or keep the records in the bucket with --config local.retention.ms=1h. The files of a deleted topic go after a minute";
 
@@ -150,7 +153,7 @@ impl Tier {
             return Ok(RestoreTopicResponse {
                 error_code: ErrorCode::InvalidRequest.code(),
                 error_message: format!(
-                    "The nodes are still uploading the end of {source}, or wait for its open transactions. `klamm cluster status` shows whether uploads fail."
+                    "The nodes are still uploading the end of {source}, or wait for its open transactions. `klamm cluster status` shows whether uploads fail, and `klamm transaction list` the transactions."
                 ),
                 is_closing: true,
                 ..RestoreTopicResponse::default()
@@ -192,16 +195,21 @@ impl Tier {
             oldest_ms: times().min().unwrap_or(TimestampMs::MAX),
             newest_ms: times().max().unwrap_or(TimestampMs::MAX),
         };
-        let defaults = ClusterSettings::of(self.broker.id, &Settings::default(), &image).settings;
-        let config = TopicConfig::resolve(&defaults, &configs);
+        let config = TopicConfig::resolve(&self.broker.effective.settings(), &configs);
         let expired_before_ms =
             rules::expired_before(&config, request, ages, self.broker.record_time())?;
         // The records of a tiered topic leave the disks while it is restored.
-        let is_tiered =
-            TopicConfig::resolve(&self.broker.effective.settings(), &configs).is_tiered();
-        if !(is_tiered && image.own_claim().is_some()) {
-            let bytes = planned.iter().map(PlannedPartition::bytes).sum();
-            check_room(bytes, begun.replicas as usize, &rooms, MORE_ROOM).map_err(failed)?;
+        let mut bytes: u64 = planned.iter().map(PlannedPartition::bytes).sum();
+        if config.is_tiered() && image.own_claim().is_some() {
+            bytes = bytes.min(ROOM_IF_TIERED);
+        }
+        check_room(bytes, begun.replicas as usize, &rooms, MORE_ROOM).map_err(failed)?;
+        let replaces = request.replaces && image.topic(&request.name).is_some();
+        if let Some(why) = self.upload_failure().filter(|_| replaces) {
+            return Err(refused(format!(
+                "The present topic {} might be lost, because uploads fail: {why}. Restore the backup beside it with --as NAME, or delete the topic first.",
+                request.name
+            )));
         }
         if !request.is_dry_run {
             let had_name = request.name == *source || request.replaces;
@@ -218,7 +226,7 @@ impl Tier {
             exceeds_retention_bytes: planned
                 .iter()
                 .any(|it| rules::is_too_large(&config, it.bytes())),
-            replaces: request.replaces && image.topic(&request.name).is_some(),
+            replaces,
             ..findings(&plan, &found)
         })
     }
@@ -299,7 +307,14 @@ impl Tier {
         let image = Arc::<MetadataImage>::clone(&self.broker.metadata.image());
         let found = image.topic_by_id(topic_id).zip(image.restore_of(topic_id));
         let (topic, restore) = found.ok_or(ErrorCode::UnknownTopicId)?;
+        let skipped = self
+            .topic_restores
+            .skipped
+            .lock()
+            .get(&topic_id)
+            .map_or(0, HashSet::len);
         let mut all = DescribeRestoreResponse {
+            skipped_objects: skipped as i32,
             is_complete: restore.is_complete(),
             copied: self.copied_here(topic.clone()).await,
             problems: self
@@ -324,6 +339,7 @@ impl Tier {
             // A client may use the topic on any node as soon as the command has ended.
             all.is_complete &= part.is_complete;
             all.copied += part.copied;
+            all.skipped_objects += part.skipped_objects;
             all.problems.extend(part.problems);
         }
         let mut pending = restore.pending.iter();

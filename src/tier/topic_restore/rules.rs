@@ -60,6 +60,13 @@ pub(super) fn check_names(
         .filter(|it| *it.source == **source);
     let remark = match earlier {
         Some(restore) if !restore.is_complete() => return Ok(Some(topic.id)),
+        // A repeated command would bring back the topic that the first one has replaced.
+        Some(_) if request.replaces && request.at_ms.is_none() && name == source => {
+            let message = format!(
+                "Topic {name} is restored already. To put another state in its place, choose it with --at; `klamm backup list` shows the times."
+            );
+            return Err(ApiError::new(ErrorCode::TopicAlreadyExists, message));
+        }
         _ if request.replaces => return Ok(None),
         Some(_) => ", and its restore is complete",
         None => "",

@@ -21,6 +21,7 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::metadata::uploads::UploadName;
 use klamm_base::tasks::{Subtasks, blocking};
+use klamm_client::times::shown;
 use klamm_replica::partition::{Partition, UploadState};
 
 /// The unit in which the memory for parts is counted.
@@ -107,7 +108,8 @@ impl Job {
             );
             if replaced.is_compacted && due::is_compacted(state) {
                 message += &format!(
-                    " `klamm topic restore` with `--at {before_ms}` restores them, within remote.log.delete.delay.ms."
+                    " `klamm topic restore` with `--latest --at {}` restores them, within remote.log.delete.delay.ms.",
+                    shown(before_ms)
                 );
             }
             draft.held.push(message);
@@ -115,7 +117,7 @@ impl Job {
         Ok(())
     }
 
-    /// A time at which a restore takes the committed manifest, and not the one that this job writes.
+    /// A time at which a restore of all uploads takes the committed manifest, and not the one that this job writes.
     fn time_before_change(&self, draft: &Draft) -> TimestampMs {
         let now = self.tier.broker.record_time();
         let origin = draft.manifest.as_ref().and_then(|it| it.origin.as_ref());

@@ -17,6 +17,7 @@ use crate::config::settings::{Fixed, Settings};
 
 pub(super) const PROTOCOL: &str = "listener.security.protocol.map";
 pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
+pub(super) const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 const AUTHORIZER: &str = "authorizer.class.name";
 const TRUST_STORE: &str = "ssl.truststore.location";
 const TRUSTED_CERTIFICATES: &str = "ssl.truststore.certificates";
@@ -84,7 +85,7 @@ const OAUTH: When = When::Mechanisms(&["oauthbearer"]);
 #[rustfmt::skip]
 pub(super) const OF_NODE: &[Guard] = &[
     vital(AUTHORIZER, When::Always, |before, now| !before.is_empty() && now.is_empty()),
-    vital("allow.everyone.if.no.acl.found", When::Authorizer, |before, now| before == "false" && now == "true"),
+    vital(ALLOW_EVERYONE, When::Authorizer, |before, now| before == "false" && now == "true"),
     guard("delegation.token.max.lifetime.ms", When::DelegationTokens, is_larger),
     guard("delegation.token.expiry.time.ms", When::DelegationTokens, is_larger),
 ];

@@ -12,7 +12,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use self::guards::{CLIENT_AUTH, Guard, OF_LISTENERS, OF_NODE, PROTOCOL, Values};
+use self::guards::{ALLOW_EVERYONE, CLIENT_AUTH, Guard, OF_LISTENERS, OF_NODE, PROTOCOL, Values};
 use super::broker::BrokerConfig;
 use super::http_addresses::SECURITY_LISTENER;
 use super::listeners::Protocol;
@@ -39,6 +39,9 @@ pub struct Protection {
     node_listener: String,
     /// `None` if the version that wrote this did not record it.
     http: Option<OfHttp>,
+    /// Only for a temporary copy; it is not compared. `None` without any, and in release 0.5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    super_users: Option<String>,
 }
 
 /// The addresses that serve only HTTP.
@@ -150,6 +153,7 @@ impl Protection {
         }
         Self {
             http: Some(http),
+            super_users: Some(config.authorizer.super_users.clone()).filter(|it| !it.is_empty()),
             node: guards::of_node(settings, &config),
             listeners: all.collect(),
             has_chosen_listeners: settings.has_chosen_listeners(),
@@ -171,6 +175,15 @@ impl Protection {
         let mut listeners = self.listeners.values();
         guards::has_authorizer(&self.node)
             || listeners.any(|it| it.protocol() != Protocol::Plaintext)
+    }
+
+    /// The configs that give the users of a node with an authorizer the rights that they have on this one.
+    pub fn rights(&self) -> [(&'static str, String); 2] {
+        let allows_everyone = self.node.get(ALLOW_EVERYONE).map_or("true", |it| &it.text);
+        [
+            ("super.users", self.super_users.clone().unwrap_or_default()),
+            (ALLOW_EVERYONE, allows_everyone.to_owned()),
+        ]
     }
 
     /// Whether every listener has TLS or SASL.

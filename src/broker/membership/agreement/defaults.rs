@@ -91,7 +91,13 @@ pub(super) async fn report_unpublished(broker: &Broker) {
 
 pub(super) fn report_differences(broker: &Broker, image: &MetadataImage) {
     let differences = broker.effective.differences();
-    let concerns = differences.iter().map(|difference| {
+    // It is meant to apply the values of its original.
+    let is_copy = broker
+        .front
+        .bucket
+        .get()
+        .is_some_and(|it| it.is_temporary());
+    let concerns = differences.iter().filter(|_| !is_copy).map(|difference| {
         let concern = concern(broker.id, difference, image);
         if broker
             .concerns()

@@ -31,6 +31,7 @@ use klamm_base::disk::RealDisk;
 use klamm_base::metadata::MetadataRecord;
 use klamm_base::metadata::access::{AccessImage, ScramMechanism};
 use klamm_base::replace_file::replace_file;
+use klamm_base::words::quoted;
 use klamm_network::peer::secret::{Secret, Secrets};
 use klamm_network::security::sasl::is_password;
 use klamm_node::last_start;
@@ -344,7 +345,7 @@ impl Prepared<'_> {
         let options = match profile_of(&own.to_string()) {
             Some((name, true)) if !is_outdated => format!("--profile {name}"),
             _ if Path::new(&java).exists() => format!("--command-config {java}"),
-            _ => format!("-b {own} --user {ADMINISTRATOR} --ca {}", ca.display()),
+            _ => self.options_for(ADMINISTRATOR, own),
         };
         let text = if is_outdated {
             format!(
@@ -354,6 +355,12 @@ impl Prepared<'_> {
             "Clients need TLS and a login. ".into()
         };
         Access { options, text }
+    }
+
+    /// With them, a command asks for the password.
+    pub(super) fn options_for(&self, user: &str, own: SocketAddr) -> String {
+        let ca = quoted(&self.security.path(AUTHORITY));
+        format!("-b {own} --user {user} --ca {ca}")
     }
 
     /// The password was changed, or the cluster was restored with another secret.
