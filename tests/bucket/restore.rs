@@ -393,9 +393,8 @@ fn a_link_from_the_restored_node_gets_the_outcomes_of_the_last_transactions() {
     site.await_offset("t", LAST_UPLOADED, 1);
     between.end(&mut site.client, true);
     site.await_offset("t", LAST_UPLOADED, 2);
-    await_snapshot(&site.at, &directory, |it| has_topic(it, "t"));
-    // The newest restore point may be older than the last commit.
-    let (new, _) = restored(&site.at, &directory, "--topics t --latest");
+    site.at.ok("backup now");
+    let (new, _) = restored(&site.at, &directory, "--topics t");
     let target = Site::of(Site::launch(&[], &[]).start());
     target.at.ok(&format!(
         "link create rescue --from {} --topics t",

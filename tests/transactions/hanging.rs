@@ -12,6 +12,7 @@ use klamm_protocol::supplement::WriteTxnMarkersRequest;
 use uuid::Uuid;
 
 use crate::support::everyday::{error, text, topic_name};
+use crate::support::waiting::eventually;
 use crate::support::{Client, TestNode};
 use crate::transactions::by_hand::*;
 
@@ -276,7 +277,10 @@ fn transactions_are_described_and_listed() {
         )
     };
     let all = ListTransactionsRequest::default();
-    assert_eq!(listed(0, all.clone()), (None, vec!["seen".to_owned()], 0));
+    let loaded = eventually("the load of all coordinators", || {
+        Some(listed(0, all.clone())).filter(|it| it.0 != Some(ErrorCode::CoordinatorLoadInProgress))
+    });
+    assert_eq!(loaded, (None, vec!["seen".to_owned()], 0));
     assert_eq!(
         listed(1, all.clone().with_duration_filter(3_600_000)),
         (None, vec![], 0)

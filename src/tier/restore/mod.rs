@@ -255,7 +255,14 @@ pub fn verify(
 ) -> BoxFuture<'static, Result<Verified, RestoreError>> {
     Box::pin(async move {
         let plan = Plan::read(&objects, wish, &on_progress).await?;
-        verify::verify(&objects, &plan.basis, &plan.partitions, &rate, &on_progress).await
+        verify::verify(
+            &objects,
+            &plan.basis,
+            &Vec::from_iter(&plan.partitions),
+            &rate,
+            &on_progress,
+        )
+        .await
     })
 }
 

@@ -83,13 +83,17 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Reads all records. Consumers would wait for ever at a damaged object that stays in the bucket.
+    /// Reads the partitions that would stay in the bucket. Consumers would wait for ever at a damaged object.
     async fn find_damage(
         &mut self,
         objects: &Objects,
         on_progress: &OnProgress,
     ) -> Result<(), RestoreError> {
         let unlimited: Rate = Arc::new(|| i64::MAX);
+        let served = self
+            .partitions
+            .iter()
+            .filter(|it| it.local_start() > it.start);
         let suspects = verify(
             objects,
             &self.basis,

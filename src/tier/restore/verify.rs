@@ -34,7 +34,7 @@ pub struct Verified {
 pub(super) async fn verify(
     objects: &Objects,
     basis: &Basis,
-    partitions: &[PlannedPartition],
+    partitions: &[&PlannedPartition],
     rate: &Rate,
     on_progress: &OnProgress,
 ) -> Result<Verified, RestoreError> {

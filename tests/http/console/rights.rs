@@ -9,10 +9,12 @@ use klamm_network::connection::{Address, ClientOptions, Credentials};
 use serde_json::json;
 
 use super::Api;
+use crate::bucket::Directory;
 use crate::cli::terminal::Terminal;
 use crate::http::secured::Denied::{Hidden, Open, Refused};
 use crate::http::secured::{self, Rights};
 use crate::support::TestNode;
+use crate::support::waiting::eventually;
 
 /// Commits offset 0 as `admin`, which creates the group.
 fn commit(node: &TestNode, group: &str, topic: &str) {
@@ -36,7 +38,8 @@ fn commit(node: &TestNode, group: &str, topic: &str) {
 
 #[test]
 fn every_route_checks_rights() {
-    let node = secured::node(&["offsets.topic.num.partitions=1"]);
+    let bucket = Directory::new();
+    let node = secured::node(&["offsets.topic.num.partitions=1", &bucket.setting()]);
     let admin = Api(secured::user(&node, "admin"));
     admin.create("salaries", 1);
     admin.produce("salaries", json!({ "value": { "text": "1" } }));
@@ -52,6 +55,11 @@ fn every_route_checks_rights() {
         "config alter --group workers -a errors.deadletterqueue.topic.name=dlq.jobs \
            --user admin --password-file password --mechanism PLAIN",
     );
+    eventually("a restore point", || {
+        let ran = at.run("backup now --user admin --password-file password --mechanism PLAIN");
+        (ran.code == Some(0)).then_some(())
+    });
+    let restore = r#"{"source":"salaries","name":"restored"}"#;
     let bob = secured::user(&node, "bob");
     let offsets = r#"[{"topic":"salaries","partition":0,"new":1}]"#;
     let rules = r#"[{"principal":"User:x","permission":"ALLOW","operation":"READ","host":"*",
@@ -100,6 +108,10 @@ fn every_route_checks_rights() {
         ("GET", "problems", "", Hidden("salaries")),
         ("POST", "group/redrive-preview?name=workers", "", Refused),
         ("POST", "group/redrive?name=workers", "", Refused),
+        ("GET", "backup", "", Refused),
+        ("GET", "topics/salaries/undo", "", Refused),
+        ("POST", "restore-preview", restore, Refused),
+        ("POST", "restore", restore, Refused),
         ("PUT", "user?name=x", r#""secret""#, Refused),
         ("GET", "users", "", Refused),
         ("DELETE", "user?name=x", "", Refused),
