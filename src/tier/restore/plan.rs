@@ -97,7 +97,7 @@ impl Plan {
         let suspects = verify(
             objects,
             &self.basis,
-            &self.partitions,
+            &Vec::from_iter(served),
             &unlimited,
             on_progress,
         )
