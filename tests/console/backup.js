@@ -38,8 +38,8 @@ scenario(
 
       await user.open("backup", own.url);
       await user.seesColumn("Deleted topics", "State", ["complete"]);
-      assert.match((await user.column("Deleted topics", "Last seen"))[0], /GMT|UTC|CES?T/);
-      await user.click("Restore");
+      assert.match((await user.column("Deleted topics", "Last seen"))[0], /\+0[12]:00/);
+      await page.getByRole("table", { name: "Deleted topics" }).getByRole("button", { name: "Restore" }).click();
       await page.getByRole("dialog").getByRole("alert").waitFor();
       await page.getByLabel("Replace the topic").check();
       await user.sees("It was uploaded to its end");
@@ -52,6 +52,8 @@ scenario(
       own.shell("klamm backup now");
       own.shell("klamm topic delete-records orders --offset 2");
       await page.reload();
+      const points = JSON.parse(own.shell("klamm backup list --output json")).restore_points;
+      await eventually(async () => assert.equal((await user.column("Restore points", "Time")).length, points.length));
       await rows.getByRole("button").first().click();
       await user.field("Topic").fill("orders");
       await user.field("New name").fill("before");

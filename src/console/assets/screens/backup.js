@@ -2,7 +2,7 @@
 
 import { api } from "../lib/api.js";
 import { duration, size, utc, visible, zonedTime } from "../lib/format.js";
-import { useLoad } from "../lib/hooks.js";
+import { pause, useLoad } from "../lib/hooks.js";
 import { html, useState } from "../lib/html.js";
 import { klamm } from "../lib/shell.js";
 import { Check, Field } from "../ui/controls.js";
@@ -11,6 +11,15 @@ import { Card, Content, Page } from "../ui/page.js";
 import { Empty, Failure, Loaded, Loading, Notice, State } from "../ui/states.js";
 import { numbers, Table } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
+import { withCode } from "./problems.js";
+
+const TYPING_PAUSE = 300;
+
+/** A narrow table breaks it only between the date and the time. */
+const moment = (time) =>
+  zonedTime(time)
+    .split(" ")
+    .map((part) => html`<span class="unbroken">${part}</span>${" "}`);
 
 /** `topic` is a deleted one. Without it, the user names a topic of the restore point at `at`. */
 function Restore({ topic, at, onDone, onClose }) {
@@ -19,7 +28,11 @@ function Restore({ topic, at, onDone, onClose }) {
   const [replace, setReplace] = useState(false);
   const name = typed || source;
   const body = { source, name, at, replace };
-  const load = (signal) => (source ? api("restore-preview", { body, signal }) : Promise.resolve(null));
+  async function load(signal) {
+    // A preview reads the bucket, so it waits until the user stops typing.
+    await pause(TYPING_PAUSE);
+    return source ? api("restore-preview", { body, signal }) : null;
+  }
   const preview = useLoad(load, [source, name, replace]);
   async function action() {
     await api("restore", { body });
@@ -30,11 +43,11 @@ function Restore({ topic, at, onDone, onClose }) {
   const findings = !preview.error && preview.data?.findings;
   return html`<${Ask} title=${topic ? `Restore topic ${topic}?` : `Restore a topic as of ${zonedTime(at)}?`} verb="Restore topic"
     danger=${replace} disabled=${!findings} command=${command} action=${action} onClose=${onClose}>
-    ${!topic && html`<${Field} label="Topic" value=${source} onChange=${(event) => setSource(event.target.value.trim())} />`}
-    <${Field} label="New name" placeholder=${source} value=${typed} onChange=${(event) => setTyped(event.target.value.trim())} />
+    ${!topic && html`<${Field} label="Topic" value=${source} onInput=${(event) => setSource(event.target.value.trim())} />`}
+    <${Field} label="New name" placeholder=${source} value=${typed} onInput=${(event) => setTyped(event.target.value.trim())} />
     <${Check} checked=${replace} onChange=${setReplace}>Replace the topic that has this name now<//>
     <${Failure} error=${preview.error} retry=${preview.reload} />
-    ${findings && html`<ul class="findings">${findings.map((line) => html`<li>${visible(line)}</li>`)}</ul>`}
+    ${findings && html`<ul class="findings">${findings.map((line) => html`<li>${withCode(visible(line))}</li>`)}</ul>`}
     ${source && !findings && !preview.error && html`<${Loading} />`}
   <//>`;
 }
@@ -44,7 +57,7 @@ const restoreColumn = (reload, properties) => ({
   untitled: true,
   cell: (row) => {
     const dialog = (close) => html`<${Restore} ...${properties(row)} onDone=${reload} onClose=${close} />`;
-    return html`<${Opener} changes dialog=${dialog}>${properties(row).topic ? "Restore" : "Restore a topic"}<//>`;
+    return html`<${Opener} changes dialog=${dialog}>Restore<//>`;
   },
 });
 
@@ -53,9 +66,10 @@ function DeletedTopics({ topics, reload }) {
     { title: "Topic", main: true, by: (it) => it.name, cell: (it) => visible(it.name) },
     numbers("Partitions", (it) => it.partitions, undefined, { extra: true }),
     numbers("Size", (it) => it.bytes, size, { extra: true }),
-    { title: "Last seen", wrap: true, by: (it) => it.last_seen, cell: (it) => zonedTime(it.last_seen) },
+    { title: "Last seen", wrap: true, by: (it) => it.last_seen, cell: (it) => moment(it.last_seen) },
     {
       title: "State",
+      extra: true,
       cell: (it) =>
         html`<${State} tone=${it.is_complete ? "good" : "warn"}>${it.is_complete ? "complete" : "may lack records"}<//>`,
     },
@@ -71,7 +85,7 @@ function RestorePoints({ points, reload }) {
   const stateOf = (it) =>
     it.is_of_former_owner ? ["", "of a former owner"] : it.is_complete ? ["good", "complete"] : ["warn", "partial"];
   const columns = [
-    { title: "Time", main: true, wrap: true, cell: (it) => zonedTime(it.time) },
+    { title: "Time", main: true, wrap: true, cell: (it) => moment(it.time) },
     { title: "Age", number: true, extra: true, cell: (it) => duration(Date.now() - it.time) },
     { title: "State", cell: (it) => html`<${State} tone=${stateOf(it)[0]}>${stateOf(it)[1]}<//>` },
     restoreColumn(reload, (it) => ({ at: it.time })),
