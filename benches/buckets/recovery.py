@@ -30,10 +30,10 @@ def first_record(bench: Bench, store: SlowStore) -> float:
     ) as copy:
         try:
             assert copy.stdout
-            klamm = [str(bench.binary), "--bootstrap-server", copy.stdout.readline().strip()]
-            output([*klamm, "consume", "t", "--from-beginning", "--count", "1"])
+            klamm, where = str(bench.binary), f"-b{copy.stdout.readline().strip()}"
+            output([klamm, "consume", "t", "--from-beginning", "--max-messages=1", where])
             seconds = time.monotonic() - began
-            output([*klamm, "topic", "delete", "t"])
+            output([klamm, "topic", "delete", "t", where])
         finally:
             copy.terminate()
     return seconds
