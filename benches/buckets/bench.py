@@ -58,13 +58,6 @@ class Bench:
         where = ("--bootstrap-server", node.address, "--output", "json")
         return json.loads(output([str(self.binary), *words, *where]))
 
-    def await_backup(self, node: Broker) -> None:
-        def is_complete() -> bool:
-            topics = self.klamm(node, "backup", "status")["topics"]
-            return bool(topics) and not any(it["waiting_bytes"] for it in topics)
-
-        wait_for(is_complete, "the backup")
-
 
 def create(node: Broker, topic: str, partitions: int, values: dict[str, str]) -> None:
     with Connection(node.port) as connection:

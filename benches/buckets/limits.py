@@ -76,13 +76,12 @@ def new_replica(bench: Bench) -> Iterator[Row]:
 def restore(bench: Bench) -> Iterator[Row]:
     count = bench.size(1000)
     with SlowStore() as store:
-        settings = store.settings() | {"remote.copy.interval.ms": 1000}
+        settings = store.settings()
         with bench.node(settings) as node, Connection(node.port) as connection:
             create(node, "t", count, {"retention.ms": "-1"})
             partitions = (("t", it) for it in range(count))
             connection.produce(produce_request(partitions, batch(BATCH_RECORDS, 1024)))
-            time.sleep(2)
-            bench.await_backup(node)
+            bench.klamm(node, "backup", "now")
         node = bench.new_node(settings)
         node.format()
         source = ("--from-bucket", "s3://bucket/klamm", "--config", str(node.config))

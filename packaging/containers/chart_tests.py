@@ -210,7 +210,7 @@ def secured_cluster_is_restored(network: Network) -> None:
         release.pods[0].klamm(f"produce {topic}", "before\n")
 
     def has_backup() -> bool:
-        report = release.pods[0].json(f"cluster recover --from-bucket {url} --dry-run")
+        report = release.pods[0].json(f"backup restore --from-bucket {url} --dry-run")
         return sum(it["bytes"] > 0 for it in report["topics"]) == 2
 
     wait_until("the bucket has metadata", lambda: not failure(has_backup))
@@ -234,7 +234,7 @@ def secured_cluster_is_restored(network: Network) -> None:
     release.wait_until_ready(0)
     assert len(release.pods[2].json("cluster brokers")) == 3
     release.pods[0].klamm("cluster rebalance --raise 3")
-    release.pods[0].klamm("cluster bucket --take-over --yes")
+    release.pods[0].klamm("backup take-over --yes")
     read = release.pods[2].klamm("consume orders --from-beginning --exit-at-end")
     assert read == "before\nafter\n", read
 

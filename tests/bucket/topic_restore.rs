@@ -1,6 +1,10 @@
 //! `klamm topic restore`.
 
-use super::restore::{DEFAULT_INTERVAL, await_snapshot, await_uploads, has_topic, restored};
+use std::os::unix::fs::FileExt;
+
+use super::restore::{
+    DEFAULT_INTERVAL, await_snapshot, await_uploads, has_topic, offsets, restored,
+};
 use super::*;
 use crate::cli::served::Served;
 use crate::support::cluster::Cluster;
@@ -388,4 +392,41 @@ fn later_topics_with_the_same_name_do_not_hide_a_deleted_one() {
         .at
         .json(&format!("topic restore t --as u --dry-run {option}"));
     assert_eq!(report["offsets"], 5);
+}
+
+#[test]
+fn the_gaps_of_a_restored_topic_are_no_loss() {
+    let (mut site, _directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    site.at.ok("topic create damaged");
+    write(&mut site.client, "damaged", 0..1);
+    site.at
+        .ok("topic create t -c cleanup.policy=compact -c min.cleanable.dirty.ratio=0.01");
+    site.at.ok_with("first:1\n", "produce t --key-separator :");
+    write(&mut site.client, "t", 1..100);
+    eventually("the compaction", || {
+        (offsets(&site.at, "t")[1] > 60).then_some(())
+    });
+    site.at.ok("backup purge --yes");
+    site.at
+        .ok("topic restore t --as u --config cleanup.policy=delete");
+    site.node.stop();
+    site.node.start_with(&["log.scrub.bytes.per.second=1GiB"]);
+    // After three repairs, the scrub has been through all logs.
+    let segment = site
+        .node
+        .log_of("damaged", 0)
+        .join("00000000000000000000.log");
+    let intact = fs::read(&segment).unwrap();
+    for _ in 0..3 {
+        let file = fs::OpenOptions::new().write(true).open(&segment).unwrap();
+        file.write_all_at(&[!intact[100]], 100).unwrap();
+        eventually("the repair", || {
+            (fs::read(&segment).ok()? == intact).then_some(())
+        });
+    }
+    assert!(
+        !site.node.said().contains("may be lost"),
+        "{}",
+        site.node.said()
+    );
 }

@@ -242,8 +242,13 @@ fn attempt(
         Err(_) if !damage.is_certain && (is_final || !damage.is_gap) => {
             partition.with_log(Log::accept_gaps);
             // A gap that other replicas have, too, comes from an earlier compaction.
-            // A link copies such gaps.
-            let was_mirror = partition.with_log(|log| log.config().mirror.is_some()) == Some(true);
+            // A link and a restore copy such gaps.
+            let was_mirror = partition.with_log(|log| log.config().mirror.is_some()) == Some(true)
+                || broker
+                    .metadata
+                    .image()
+                    .restore_of(partition.topic_id())
+                    .is_some();
             if damage.is_gap && !damage.may_be_compacted && others.is_empty() && !was_mirror {
                 let (offset, now) = (damage.place.offset(), broker.clock.wall_ms());
                 broker.replicas.note_loss(partition.name(), offset, now);
