@@ -113,8 +113,7 @@ impl Asked<'_> {
 
     /// Whether a manifest is of the cluster of the snapshot, and not after the wished time.
     fn admits(&self, manifest: &Manifest) -> bool {
-        let at = self.wish.at.filter(|_| !has_bug(Bug::LaterCommitsKept));
-        let times = at.zip(manifest.origin.as_ref());
+        let times = self.wish.at.zip(manifest.origin.as_ref());
         self.is_of_cluster(manifest) && times.is_none_or(|(at, origin)| origin.written_ms <= at)
     }
 

@@ -39,6 +39,8 @@ struct Contents {
     moments: Vec<BTreeMap<String, Bytes>>,
     /// They may have arrived after their expiry.
     late_points: Vec<String>,
+    /// When each restore point has arrived.
+    written: BTreeMap<String, Duration>,
 }
 
 enum Change {
@@ -64,6 +66,8 @@ impl Contents {
             Change::Put(name, bytes) => {
                 if is_point(&name) {
                     self.moments.push(self.intact());
+                    self.written
+                        .insert(name.clone(), klamm_simulator::elapsed());
                 }
                 self.objects.insert(name, bytes);
             }
@@ -100,6 +104,10 @@ impl Bucket {
 
     pub fn objects(&self) -> BTreeMap<String, Bytes> {
         self.contents.lock().objects.clone()
+    }
+
+    pub fn written_at(&self, point: &str) -> Duration {
+        self.contents.lock().written[point]
     }
 
     /// The bucket as it was with each of its restore points.

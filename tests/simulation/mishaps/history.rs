@@ -223,6 +223,8 @@ pub struct RestorePoint {
     pub is_partial: bool,
     /// As in [`Restore`].
     pub complete: Time,
+    /// When it arrived in the bucket.
+    pub written: Time,
     /// What a consumer at `read_committed` gets of the topics that keep all records.
     pub committed: BTreeSet<RecordId>,
     /// Of groups, or -1. A restore lowers them to `input_end`.

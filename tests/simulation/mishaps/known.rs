@@ -489,7 +489,11 @@ fn plans_with_bucket() -> Vec<(Bug, Expected, Plan)> {
             transactions,
         ),
         (Bug::CommitsNotHeld, TORN, half_written),
-        (Bug::LaterCommitsKept, TORN, transfers),
+        (
+            Bug::LaterCommitsKept,
+            Expected(&["record * was sent after this restore point"]),
+            transfers,
+        ),
         (
             Bug::GarbageOfRestorePoints,
             Expected(&["a restore at * which is missing"]),

@@ -76,6 +76,7 @@ async fn read(
         name: name.path(),
         is_partial: name.kind == SnapshotKind::Partial,
         complete: complete_time(cluster, &plan),
+        written: cluster.bucket.written_at(&name.path()),
         committed,
         offsets: offsets(&objects, &plan, input_end).await?,
         input_end,

@@ -99,10 +99,17 @@ impl Judge<'_> {
         transfers.retain(|transaction, _| self.is_committed(*transaction).is_some());
         for point in &history.restore_points {
             let found = (self.unbalanced(point, &transfers))
-                .or_else(|| self.group_ahead(point, &transfers));
+                .or_else(|| self.group_ahead(point, &transfers))
+                .or_else(|| self.later_record(point));
             let found = found.map(|what| format!("{}: {what}", point.name));
             self.violations.extend(found);
         }
+    }
+
+    fn later_record(&self, point: &RestorePoint) -> Option<String> {
+        let is_later = |id: &&RecordId| self.history.writes[**id].span.from > point.written;
+        let id = point.committed.iter().find(is_later)?;
+        Some(format!("record {id} was sent after this restore point"))
     }
 
     /// A transfer has all its records or none. It has all if it was acknowledged in time.
