@@ -37,12 +37,10 @@ pub fn plans() -> Vec<(Bug, Expected, Plan)> {
 /// The seed with which its plan shows a bug.
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
-        Bug::LateMarker
-        | Bug::LostFlushWakeUp
-        | Bug::SharedProducerIds
-        | Bug::DeletionsBeforeOffsets => 1,
-        Bug::KeyFreedEarly => 2,
-        Bug::MissingLogIsComplete | Bug::IncompleteProducerState => 7,
+        Bug::LateMarker | Bug::LostFlushWakeUp | Bug::SharedProducerIds => 1,
+        Bug::KeyFreedEarly | Bug::DeletionsBeforeOffsets => 2,
+        Bug::IncompleteProducerState => 7,
+        Bug::MissingLogIsComplete => 13,
         _ => 0,
     }
 }
