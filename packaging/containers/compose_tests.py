@@ -125,8 +125,10 @@ def secured_containers_are_healthy(network: Network) -> None:
         container = docker_run(network, env, mounts)
         wait_until_healthy(container)
         container.exec([*IMAGE.health_check, "--http="])
-        wait_until("it has greeted", lambda: "Ctrl-C" in container.log())
         container.klamm("topic create orders")
+    # A node that has joined a cluster has no login of its own.
+    (container.root / "var/lib/klamm/security/client.properties").unlink()
+    container.exec([*IMAGE.health_check, "--http="])
 
 
 def mapped_port_is_set_after_the_start(network: Network) -> None:

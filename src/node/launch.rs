@@ -1,6 +1,7 @@
 //! Everything that the start of a node needs.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use tokio_util::sync::CancellationToken;
 
@@ -23,6 +24,8 @@ pub struct Launch {
     pub is_temporary_copy: bool,
     /// Ends a start that waits for other nodes. The logs are closed cleanly.
     pub give_up: CancellationToken,
+    /// Keeps the node from being ready, while the caller has not written what clients need.
+    pub is_preparing: Arc<AtomicBool>,
 }
 
 impl Launch {
@@ -35,6 +38,7 @@ impl Launch {
             first_records: Vec::new(),
             is_temporary_copy: false,
             give_up: CancellationToken::new(),
+            is_preparing: Arc::default(),
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -56,6 +57,7 @@ pub(super) fn app(
     log: Option<Arc<EventCounts>>,
     clock: Clock,
     per_partition: bool,
+    is_preparing: Arc<AtomicBool>,
 ) -> Arc<App> {
     let runtime = Handle::current();
     let mut exporter = Exporter::new(metrics, runtime.metrics(), per_partition).source({
@@ -74,7 +76,10 @@ pub(super) fn app(
     }
     let (ready, connected) = (place.clone(), place.clone());
     let catching_up = Mutex::new(CatchingUp::default());
-    let readiness = move |probe| match ready.get() {
+    let readiness = move |probe| match ready
+        .get()
+        .filter(|_| !is_preparing.load(Ordering::Acquire))
+    {
         Some(observed) => {
             let mut checks = observed.checks();
             if probe == Probe::InSync {

@@ -147,6 +147,7 @@ impl Start {
             self.launch.logging.as_ref().map(|it| it.counts().clone()),
             self.launch.machine.clock.clone(),
             config.node.http_metrics_per_partition,
+            self.launch.is_preparing.clone(),
         );
         self.vital("monitoring", listener.serve(app, self.stop.clone()));
         Ok(bound)

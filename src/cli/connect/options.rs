@@ -3,21 +3,15 @@
 //! A profile is a small TOML file with the same names as the options. `--user` replaces the user of
 //! the profile or file, and a TLS option replaces its TLS settings.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 
 use super::login::{Chosen, Login};
-use super::{client_properties, profile};
+use super::{client_properties, own_node, profile};
 use crate::error::{CliError, Result};
 use crate::files;
 use crate::tips;
-
-/// The variable that configures the data directories of a broker in a container.
-const DATA: &str = "KLAMM_LOG_DIRS";
-
-/// The file that `klamm serve --secure` writes to the first data directory.
-const CLIENT_PROPERTIES: &str = "security/client.properties";
 
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Login")]
@@ -103,12 +97,9 @@ impl LoginOptions {
 
 /// The login to the secured broker of this container, whose data directory is in the environment.
 pub fn own_broker() -> Result<Login> {
-    let data = std::env::var(DATA).unwrap_or_default();
-    let data = data.split(',').next().unwrap_or_default();
-    let path = Path::new(data).join(CLIENT_PROPERTIES);
-    if data.is_empty() || !path.exists() {
+    let Some(path) = own_node::security_file("client.properties") else {
         return Ok(Login::default());
-    }
+    };
     let Login { identity, tls, .. } = client_properties::read(&path)?;
     // Health checks ask for the versions. They must survive a new password.
     let needs_user = tips::command() != "cluster api-versions";

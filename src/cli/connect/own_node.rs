@@ -1,10 +1,11 @@
 //! The node in the same container as a command. The environment configures it, so `docker exec` and
 //! `kubectl exec` need no options.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::builder::{BoolishValueParser, TypedValueParser};
 
+use super::stores;
 use crate::startup::kafka_variables::{KafkaVariables, SWITCH};
 use crate::startup::of_environment;
 use klamm_base::config::def::tls::{ClientAuth, TlsConfig};
@@ -15,6 +16,12 @@ use klamm_network::security::tls::TlsClient;
 
 /// The image sets this variable.
 const LISTENERS: &str = "KLAMM_LISTENERS";
+
+/// The variable that configures the data directories.
+const DATA: &str = "KLAMM_LOG_DIRS";
+
+/// Every secured node has this file before it listens. Only the first of a cluster has a login, too.
+const AUTHORITY: &str = "ca.pem";
 
 #[derive(Default)]
 pub struct OwnNode {
@@ -31,9 +38,12 @@ impl OwnNode {
         // The variables may be incomplete without a file or `--secure`.
         let Some(config) = configuration() else {
             let first = listeners.split(',').next().unwrap_or_default();
+            let first = Listener::parse(first.trim()).ok();
+            let has_tls = first.as_ref().is_some_and(|it| it.name.ends_with("SSL"));
+            let authority = security_file(AUTHORITY).filter(|_| has_tls);
             return Self {
-                address: Listener::parse(first.trim()).ok().and_then(address),
-                tls: None,
+                address: first.and_then(address),
+                tls: authority.and_then(|it| stores::of_options(Some(&it), None, None).ok()),
             };
         };
         let listener = listener_for_commands(&config);
@@ -44,6 +54,13 @@ impl OwnNode {
             address: address(listener),
         }
     }
+}
+
+/// A file that `klamm serve --secure` has written to the first data directory.
+pub fn security_file(name: &str) -> Option<PathBuf> {
+    let data = std::env::var(DATA).ok()?;
+    let data = data.split(',').next().filter(|it| !it.is_empty())?;
+    Some(Path::new(data).join("security").join(name)).filter(|path| path.exists())
 }
 
 fn configuration() -> Option<BrokerConfig> {
@@ -83,6 +100,10 @@ fn tls_client(own: &TlsConfig) -> Option<TlsClient> {
         config.ssl_truststore_location = own.ssl_keystore_location.as_ref().map(certificates);
         config.ssl_truststore_password = own.ssl_keystore_password.clone();
         config.ssl_truststore_certificates = own.ssl_keystore_certificate_chain.clone();
+        if own.ssl_keystore_location.is_none() && own.ssl_keystore_certificate_chain.is_none() {
+            let authority = security_file(AUTHORITY);
+            config.ssl_truststore_location = authority.map(|it| it.display().to_string());
+        }
     }
     if own.ssl_client_auth != ClientAuth::Required {
         config.ssl_keystore_location = None;

@@ -13,6 +13,7 @@ use std::fmt::Display;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use clap::Args;
@@ -294,6 +295,9 @@ async fn serve(
         ..launch
     };
     let (give_up, has_chosen_secret) = (launch.give_up.clone(), launch.has_chosen_secret);
+    let is_preparing = launch.is_preparing.clone();
+    // Whoever waits for a secured node to be ready goes on to read its files for clients.
+    is_preparing.store(secured.is_some(), Ordering::Release);
     let mut has_returned = false;
     let mut started = start(Node::launch(launch), signals, &give_up).await;
     loop {
@@ -314,6 +318,7 @@ async fn serve(
             let image = node.broker().metadata.image();
             Some(secured.access(&server, own, has_returned, image.access()))
         });
+        is_preparing.store(false, Ordering::Release);
         if let Some((secured, own)) = secured
             .as_ref()
             .filter(|_| is_copy)
