@@ -73,6 +73,9 @@ def upload_and_read(bench: Bench, node: Broker, bucket: Path, topic: str) -> Fig
             "reading": (node.cpu_seconds() - processor) / mib * 1024,
         }
         connection.delete([topic])
+    if not isinstance(node, TieredKafka):
+        # The newest restore point still has the topic.
+        bench.klamm(node, "backup", "purge", "--yes")
     wait_for(lambda: record_bytes(bucket) < 1 << 20, f"{node.name} to delete its uploads")
     return figures
 
