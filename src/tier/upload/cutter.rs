@@ -84,9 +84,15 @@ impl Cutter {
     }
 
     /// The next part and its number: at most `capacity` bytes, or one larger batch. `None` if the rest of the
-    /// range has no records.
-    pub fn next_part(&mut self, capacity: usize) -> Result<Option<(u32, Vec<u8>)>, ErrorCode> {
-        let (mut part, first_chunk) = (Vec::with_capacity(capacity), self.chunks.len());
+    /// range has no records. `part` is an empty buffer for it.
+    pub fn next_part(
+        &mut self,
+        mut part: Vec<u8>,
+        capacity: usize,
+    ) -> Result<Option<(u32, Vec<u8>)>, ErrorCode> {
+        assert!(part.is_empty());
+        part.reserve_exact(capacity);
+        let first_chunk = self.chunks.len();
         let mut yielding = Yielding::begin();
         while self.entry.end < self.bound && self.outcomes.count() < MAX_TRANSACTIONS {
             let room = capacity.saturating_sub(part.len());

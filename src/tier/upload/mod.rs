@@ -17,6 +17,7 @@ mod led;
 #[cfg(test)]
 mod model;
 mod outcomes;
+mod part_memory;
 mod progress;
 mod read_back;
 mod review;
@@ -42,9 +43,9 @@ pub use self::job::Sweep;
 use self::job::{Done, Job, JobError};
 pub use self::led::Led;
 use self::led::Listings;
+use self::part_memory::PartMemory;
 use self::survey::Survey;
 pub use self::survey::folder_of;
-use self::transfer::MEMORY_UNIT;
 use crate::Tier;
 use crate::format::names::Folder;
 use crate::locks::{LED, Ranked};
@@ -77,7 +78,7 @@ pub struct Uploader {
     /// In the last round, no partition had work or a failed job.
     pub is_idle: AtomicBool,
     commits: Commits,
-    memory: Arc<Semaphore>,
+    memory: Arc<PartMemory>,
     /// A large part is copied in a turn. That leaves most cores to the requests.
     turns: Semaphore,
     pace: Pace,
@@ -93,10 +94,9 @@ impl Default for Uploader {
             surveyed: watch::Sender::new(Instant::now()),
             is_idle: AtomicBool::new(false),
             commits: Commits::default(),
-            memory: Arc::new(Semaphore::new(
-                (Share::Uploads.bytes() as usize).clamp(cutter::PART_BYTES, PART_MEMORY)
-                    / MEMORY_UNIT,
-            )),
+            memory: PartMemory::new(
+                (Share::Uploads.bytes() as usize).clamp(cutter::PART_BYTES, PART_MEMORY),
+            ),
             turns: Semaphore::new(cores.div_ceil(4)),
             pace: Pace::default(),
         }
@@ -140,6 +140,9 @@ impl Tier {
             self.survey(&mut survey, is_full).await;
             self.uploader.surveyed.send_replace(began);
             self.end_cuts_of(&survey.awake);
+            if busy.is_empty() {
+                self.uploader.memory.drop_spare_buffers();
+            }
             let mut queue = self.queue(&mut survey.awake, &busy);
             self.uploader
                 .is_idle

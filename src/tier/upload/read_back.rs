@@ -3,6 +3,7 @@
 //! Invariant: no record is released before this node has read from its partition's folder. Records of earlier
 //! jobs are read completely, because their objects may have been damaged long ago.
 
+use super::cutter::PART_BYTES;
 use super::draft::Draft;
 use super::due::{self, UPLOAD_BYTES};
 use super::job::{Job, JobError};
@@ -69,7 +70,7 @@ impl Job {
         let index = objects.index(self.folder, entry.name).await;
         let index = index.map_err(|error| failed(Kind::Index, error))?;
         for number in 0..entry.parts {
-            let _memory = self.part_memory(false).await;
+            let (_memory, _) = self.tier.uploader.memory.reserve(PART_BYTES).await;
             let part = objects.part(self.folder, &index, number).await;
             let part = part.map_err(|error| failed(Kind::Part(number), error))?;
             self.tier.pace_download(part.len()).await;

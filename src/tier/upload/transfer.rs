@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::cutter::{Cut, Cutter, PART_BYTES};
 use super::draft::Draft;
 use super::due;
 use super::job::{Job, JobError};
+use super::part_memory::UNIT;
 use super::progress::Tail;
 use super::review::committed_sequence;
 use crate::format::manifest::Manifest;
@@ -24,26 +24,12 @@ use klamm_base::tasks::{Subtasks, blocking};
 use klamm_client::times::shown;
 use klamm_replica::partition::{Partition, UploadState};
 
-/// The unit in which the memory for parts is counted.
-pub const MEMORY_UNIT: usize = 1 << 20;
 const FLUSH_POLL: Duration = Duration::from_millis(10);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest wait for the copy of another partition, whose disk may be slow.
 const TURN_TIMEOUT: Duration = Duration::from_millis(200);
 /// How often an upload of a compacted log is extended to segments that were closed meanwhile.
 const MAX_EXTENSIONS: usize = 8;
-
-/// A part keeps its memory until the store has let go of it, also after a timeout.
-struct Part(
-    Vec<u8>,
-    #[expect(dead_code, reason = "only its drop matters")] Option<OwnedSemaphorePermit>,
-);
-
-impl AsRef<[u8]> for Part {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
-}
 
 /// Keeps compaction from removing tombstones that an upload of the whole log has yet to read.
 struct Position(Arc<Partition>);
@@ -261,14 +247,6 @@ impl Job {
         Cutter::new(partition, self.led_since, name, offsets.start, offsets.end)
     }
 
-    /// Waits for the memory of one part.
-    pub(super) async fn part_memory(&self, is_small: bool) -> OwnedSemaphorePermit {
-        let memory = self.tier.uploader.memory.clone();
-        let units = (capacity(is_small) / MEMORY_UNIT) as u32;
-        let acquired = memory.acquire_many_owned(units).await;
-        acquired.expect("it is never closed")
-    }
-
     /// Waits for memory, reads the next part, and waits for the rate.
     async fn next_part(
         &self,
@@ -276,10 +254,11 @@ impl Job {
         is_small: bool,
     ) -> (Cutter, Result<Option<(u32, Bytes)>, ErrorCode>) {
         let (uploader, waits) = (&self.tier.uploader, !(self.is_urgent && is_small));
-        let memory = if waits {
-            Some(self.part_memory(is_small).await)
+        let (reserved, buffer) = if waits {
+            let (reserved, buffer) = uploader.memory.reserve(capacity(is_small)).await;
+            (Some(reserved), buffer)
         } else {
-            None
+            (None, Vec::new())
         };
         let turn = if is_small {
             None
@@ -287,7 +266,7 @@ impl Job {
             timeout(TURN_TIMEOUT, uploader.turns.acquire()).await.ok()
         };
         let (cutter, part) = blocking(move || {
-            let part = cutter.next_part(capacity(is_small));
+            let part = cutter.next_part(buffer, capacity(is_small));
             (cutter, part)
         })
         .await;
@@ -298,17 +277,16 @@ impl Job {
             let rate = || self.tier.broker.config().bucket.copy_rate;
             uploader.pace.admit(bytes.len(), rate).await;
         }
-        let with_memory = |(number, bytes)| (number, Bytes::from_owner(Part(bytes, memory)));
+        let with_memory = |(number, bytes)| (number, uploader.memory.lend(bytes, reserved));
         (cutter, part.map(|part| part.map(with_memory)))
     }
 }
 
 /// Most uploads are small, and many of them share the memory.
 fn is_small(state: &UploadState, start: Offset) -> bool {
-    state.waiting_bytes < MEMORY_UNIT as u64 / 2
-        && start >= due::summary(state).map_or(0, |it| it.end)
+    state.waiting_bytes < UNIT as u64 / 2 && start >= due::summary(state).map_or(0, |it| it.end)
 }
 
 fn capacity(is_small: bool) -> usize {
-    if is_small { MEMORY_UNIT } else { PART_BYTES }
+    if is_small { UNIT } else { PART_BYTES }
 }
