@@ -296,7 +296,7 @@ async fn serve(
     };
     let (give_up, has_chosen_secret) = (launch.give_up.clone(), launch.has_chosen_secret);
     let is_preparing = launch.is_preparing.clone();
-    // Whoever waits for a secured node to be ready goes on to read its files for clients.
+    // Scripts read the files for clients as soon as the node is ready, so those must exist first.
     is_preparing.store(secured.is_some(), Ordering::Release);
     let mut has_returned = false;
     let mut started = start(Node::launch(launch), signals, &give_up).await;

@@ -1,6 +1,6 @@
 //! The memory for parts. Large buffers are used again, because new pages cost more than the copy into them.
 //!
-//! Invariant: spare buffers fit into the memory that nobody has reserved.
+//! Invariant: spare buffers and reserved memory together stay within the limit.
 
 use std::sync::Arc;
 
