@@ -10,7 +10,13 @@ use klamm_base::metadata::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataRecord, ResourceType,
 };
 
-fn update(world: &mut World, name: &str, level: i16, upgrade_type: i8, version: i16) -> String {
+pub(super) fn update(
+    world: &mut World,
+    name: &str,
+    level: i16,
+    upgrade_type: i8,
+    version: i16,
+) -> String {
     let update = FeatureUpdateKey::default()
         .with_feature(text(name))
         .with_max_version_level(level)

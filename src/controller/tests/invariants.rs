@@ -351,6 +351,11 @@ fn check(step: &Step, before: &MetadataImage, after: &MetadataImage, elr_was_nev
                 !p.isr.is_empty() || !elr_was_never_on,
                 "without ELR the ISR is never empty"
             );
+            let runs = |id: &BrokerId| after.is_active(*id) || *id == p.leader;
+            assert!(
+                p.isr.len() <= 1 || p.isr.iter().all(runs),
+                "a broker that has stopped stays only as the last member of an ISR: {p:?}"
+            );
             assert_eq!(
                 p.replicas.iter().collect::<BTreeSet<_>>().len(),
                 p.replicas.len(),

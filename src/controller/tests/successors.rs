@@ -5,8 +5,10 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
 };
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, ElectLeadersRequest};
 
+use super::features::update;
 use crate::testing::{World, text};
 use klamm_base::ErrorCode;
+use klamm_base::metadata::ELIGIBLE_LEADER_REPLICAS_VERSION;
 
 fn world() -> World {
     let mut world = World::new(&[1, 2, 3]);
@@ -61,6 +63,18 @@ fn successor_that_fails_is_not_elected() {
     assert_eq!(roles(&world), "1 [3] [1, 3]");
     world.propose("t", 0, 2);
     assert_eq!(roles(&world), "1 [3] [1, 3]");
+}
+
+#[test]
+fn without_elr_only_the_stopped_leader_stays_in_sync_if_its_last_successor_fails() {
+    let mut world = world();
+    update(&mut world, ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 2, 1);
+    world.beat(1, false, true);
+    world.beat(2, true, false);
+    world.beat(3, true, false);
+    assert_eq!(roles(&world), "-1 [] [1]");
+    world.beat(3, false, false);
+    assert_eq!(roles(&world), "-1 [] [1]", "3 may have lost records");
 }
 
 #[test]

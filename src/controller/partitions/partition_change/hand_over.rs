@@ -57,7 +57,8 @@ impl PartitionChangeBuilder<'_> {
             _ if is_stopping && successors.is_empty() => None,
             _ => return Some(present),
         };
-        if is_stopping {
+        // Without ELR, an empty ISR is not written, so the failed followers would stay in it.
+        if is_stopping && (self.elr_enabled || self.isr.len() > 1) {
             self.isr.retain(|id| *id != present);
         }
         next
