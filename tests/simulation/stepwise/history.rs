@@ -49,6 +49,8 @@ struct Committed {
     seen: BTreeMap<BrokerId, Seen>,
     /// The highest end that a leader of each epoch has told a consumer.
     told_ends: BTreeMap<LeaderEpoch, Offset>,
+    /// From where records were lost legally, by the epoch of the leader that lacked them.
+    losses: BTreeMap<LeaderEpoch, Offset>,
 }
 
 /// What was last seen of a replica.
@@ -125,11 +127,12 @@ impl History {
             return Ok(());
         };
         let committed = &mut self.partitions[number as usize];
-        let told = committed
-            .told_ends
-            .range(..=epoch)
-            .map(|(_, end)| *end)
-            .max();
+        // A replaced leader may tell its end even after the records were lost.
+        let remaining = |(told_in, end): (&LeaderEpoch, &Offset)| {
+            let later = committed.losses.range(told_in + 1..);
+            later.fold(*end, |end, (_, lost_from)| end.min(*lost_from))
+        };
+        let told = committed.told_ends.range(..=epoch).map(remaining).max();
         if let Some(told) = told.filter(|told| *told > found.offset) {
             return Err(format!(
                 "partition {number}: broker {} tells the end {} in epoch {epoch}, after {told} was told",
@@ -233,7 +236,7 @@ impl Committed {
             // An election that newer metadata has replaced may come too late.
             let is_new = before.and_then(|seen| seen.leads_in) != leads_in;
             if is_new && registration.leader_epoch == epoch {
-                self.check_new_leader(broker.id, partition, log_start)?;
+                self.check_new_leader(broker.id, epoch, partition, log_start)?;
             }
         }
         let verified = match before {
@@ -296,6 +299,7 @@ impl Committed {
     fn check_new_leader(
         &mut self,
         id: BrokerId,
+        epoch: LeaderEpoch,
         partition: &Partition,
         log_start: Offset,
     ) -> Result<(), Violation> {
@@ -319,9 +323,7 @@ impl Committed {
         self.end = missing;
         self.may_be_lost_from = None;
         self.power_lost.remove(&id);
-        for told in self.told_ends.values_mut() {
-            *told = missing.min(*told);
-        }
+        self.losses.insert(epoch, missing);
         Ok(())
     }
 }
