@@ -44,7 +44,7 @@ fields! {
         deleted_ms: i64,
         /// Deleted topics that have no objects any more.
         emptied: Vec<Uuid>,
-        /// Deleted topics that a purge is about to erase. Needs level 4, like the next field.
+        /// Deleted topics that are about to be erased. Needs level 4, like the next field.
         [tag 0] purged: Vec<Uuid>,
         [tag 1] whole: Vec<WholePartition>,
     }

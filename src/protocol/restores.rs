@@ -131,6 +131,8 @@ fields! {
         /// The tagged fields need level 4.
         [tag 0] replaces: bool,
         [tag 1] accepts_missing: bool,
+        /// The plan relies on what the metadata keeps of a deleted topic.
+        [tag 2] is_of_deleted: bool,
     }
 
     BeginRestoreResponse {

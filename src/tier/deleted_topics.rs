@@ -1,4 +1,6 @@
 //! The controller's node deletes the objects of deleted topics, when no restore point has these any more.
+//!
+//! Invariant: objects go only after the controller has given their topic up. So it is either restored or erased.
 
 use std::sync::Arc;
 
@@ -98,13 +100,15 @@ impl Tier {
             ..ChangeBucketRequest::default()
         };
         let due = deleted.iter().filter(|(id, time)| is_due(*id, *time));
-        for (id, _) in due.take(if is_purge {
+        let limit = if is_purge {
             usize::MAX
         } else {
             TOPICS_PER_ROUND
-        }) {
-            if self.empty_folder(*id).await? == 0 && !is_purge {
-                request.emptied.push(*id);
+        };
+        let due = due.take(limit).map(|(id, _)| *id).collect();
+        for id in self.give_up(due).await? {
+            if self.empty_folder(id).await? == 0 && !is_purge {
+                request.emptied.push(id);
             }
         }
         if !request.deleted.is_empty() || !request.emptied.is_empty() {
@@ -112,6 +116,28 @@ impl Tier {
             let _ = self.change(&self.broker.controller, request).await;
         }
         Ok(())
+    }
+
+    /// Ends the last uploads of deleted topics, and lets no restore of them begin. Returns them, except those whose
+    /// restore has begun.
+    pub(crate) async fn give_up(&self, mut ids: Vec<TopicId>) -> Result<Vec<TopicId>, StoreError> {
+        let is_restorable = |id: &TopicId| {
+            let image = self.broker.metadata.image();
+            image.bucket().restorable_topic(*id).is_some()
+        };
+        let request = ChangeBucketRequest {
+            purged: ids.iter().copied().filter(is_restorable).collect(),
+            ..ChangeBucketRequest::default()
+        };
+        if !request.purged.is_empty()
+            && let Err(error) = self.change(&self.broker.controller, request).await
+        {
+            return Err(StoreError::Failed(format!(
+                "the controller has not given up the deleted topics: {error}"
+            )));
+        }
+        ids.retain(|id| !is_restorable(id));
+        Ok(ids)
     }
 
     /// Returns the number of deleted objects.

@@ -11,13 +11,12 @@ use crate::restore::{self, Wish};
 use crate::store::StoreError;
 use klamm_base::ids::TopicId;
 use klamm_protocol::backup::{Outcome, PartitionProblem};
-use klamm_protocol::bucket::ChangeBucketRequest;
 
 /// Enough to find one of klamm's objects among others.
 const LISTED_OBJECTS: usize = 100;
 
 impl Tier {
-    /// Ends their restores and last uploads. Returns their ids and names.
+    /// Returns their ids and names.
     pub(crate) async fn give_up_deleted_topics(
         &self,
     ) -> Result<Vec<(TopicId, String)>, StoreError> {
@@ -26,21 +25,8 @@ impl Tier {
             let topic = image.bucket().restorable_topic(id);
             topic.map_or_else(|| topic_folder(id), |topic| topic.name.to_string())
         };
-        let request = ChangeBucketRequest {
-            purged: image
-                .bucket()
-                .restorable_topics()
-                .map(|(id, _)| id)
-                .collect(),
-            ..ChangeBucketRequest::default()
-        };
-        if !request.purged.is_empty()
-            && self.change(&self.broker.controller, request).await.is_err()
-        {
-            return Err(StoreError::Failed(
-                "the controller has not accepted the purge".into(),
-            ));
-        }
+        let restorable = image.bucket().restorable_topics().map(|(id, _)| id);
+        self.give_up(restorable.collect()).await?;
         Ok(image
             .bucket()
             .deleted_topics()

@@ -48,8 +48,10 @@ pub(crate) fn change_bucket(
     let undated = undated.filter(|id| draft.bucket().deleted_at(**id) == Some(0));
     records.extend(undated.map(|id| deleted(id, Some(request.deleted_ms))));
     records.extend(whole_topics(draft, &request.whole));
+    let is_needed = |id: TopicId| draft.running_restores().any(|(_, it)| it.source_id == id);
     let purged = request.purged.iter();
-    let purged = purged.filter(|id| draft.bucket().restorable_topic(**id).is_some());
+    let purged =
+        purged.filter(|id| draft.bucket().restorable_topic(**id).is_some() && !is_needed(**id));
     records.extend(purged.map(|id| MetadataRecord::DeletedTopic {
         topic_id: *id,
         topic: None,

@@ -42,6 +42,15 @@ impl Controller {
         {
             return Err(ErrorCode::InvalidRequest.into());
         }
+        if request.is_of_deleted && draft.bucket().restorable_topic(request.source_id).is_none() {
+            return Err(ApiError::new(
+                ErrorCode::PolicyViolation,
+                format!(
+                    "The backup of the deleted topic {} has just expired, or was purged.",
+                    request.source
+                ),
+            ));
+        }
         let mut records = Vec::new();
         let mut draft = draft.clone();
         if request.replaces
@@ -185,8 +194,55 @@ pub(crate) fn event_message(restore: &TopicRestore, is_new: bool) -> Option<Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::bucket::change_bucket;
     use crate::testing::World;
+    use klamm_protocol::bucket::ChangeBucketRequest;
     use klamm_protocol::restores::RestoredPartition;
+
+    #[test]
+    fn deleted_topic_either_expires_or_is_restored() {
+        let source_id = uuid::Uuid::from_u128(77);
+        let expire = |world: &mut World| {
+            let request = ChangeBucketRequest {
+                broker_id: 1,
+                broker_epoch: world.epoch_of(1),
+                purged: vec![source_id],
+                ..ChangeBucketRequest::default()
+            };
+            world.take(change_bucket(&world.image, &request).unwrap());
+            world.image.bucket().restorable_topic(source_id).is_none()
+        };
+        let restore = |world: &mut World| {
+            let request = BeginRestoreRequest {
+                name: "t".into(),
+                source_id,
+                starts: vec![0],
+                ends: vec![5],
+                replication_factor: 1,
+                is_of_deleted: true,
+                ..BeginRestoreRequest::default()
+            };
+            let decision = world.controller.begin_restore(&world.image, &request, 0);
+            decision.map(|decision| world.take(decision)).is_ok()
+        };
+        let [mut early, mut late] = [(); 2].map(|()| {
+            let mut world = World::new(&[1]);
+            let records = vec![
+                MetadataRecord::DeletedUploads {
+                    topic_id: source_id,
+                    deleted_ms: Some(1),
+                },
+                MetadataRecord::DeletedTopic {
+                    topic_id: source_id,
+                    topic: Some(Arc::default()),
+                },
+            ];
+            world.take(Decision::atomic(records, ()));
+            world
+        });
+        assert!(restore(&mut early) && !expire(&mut early));
+        assert!(expire(&mut late) && !restore(&mut late));
+    }
 
     #[test]
     fn restore_completes_with_the_offsets_and_the_reports_of_present_leaders() {

@@ -187,6 +187,7 @@ impl Tier {
             is_dry_run: true,
             replaces: request.replaces,
             accepts_missing: request.accepts_missing,
+            is_of_deleted: deleted.is_some(),
         };
         // The controller validates the configs, which must precede their use here.
         let mut begun = controller.begin_restore(begin.clone()).await?;

@@ -2,11 +2,15 @@
 
 use std::ffi::OsString;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 use tracing::debug;
 
 use klamm_simulator::Process;
+
+const LONGEST_COMMAND: Duration = Duration::from_secs(600);
 
 /// Runs a command line of `klamm`, and returns what it prints.
 pub async fn klamm(line: String) -> String {
@@ -16,8 +20,10 @@ pub async fn klamm(line: String) -> String {
 /// The same, but the text is an error if the command fails.
 pub async fn succeeds(line: String) -> Result<String, String> {
     let mut command = begin(&line);
-    let code = (&mut command.ended).await.expect("a panic ends the run");
+    let ended = timeout(LONGEST_COMMAND, &mut command.ended).await;
     let text = command.process.output().trim().to_owned();
+    let ended = ended.unwrap_or_else(|_| panic!("`{line}` hangs: {text}"));
+    let code = ended.expect("a panic ends the run");
     if code == ExitCode::SUCCESS {
         Ok(text)
     } else {

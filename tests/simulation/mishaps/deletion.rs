@@ -17,6 +17,13 @@ use super::plan::{Partition, Topic};
 use super::wire::partition_in;
 
 pub async fn undo_deletions(cluster: &Cluster) -> Result<(), String> {
+    // With the short delay of the run, a topic could expire before its restore begins.
+    let options = cluster.options();
+    let keep = async || {
+        let change = "--broker-defaults --add-config remote.log.delete.delay.ms=1h";
+        succeeds(format!("klamm config alter {change} {options}")).await
+    };
+    cluster.patience.until("the delay is raised", keep).await?;
     // The transactions also commit offsets of the plain topic.
     for topic in [Topic::Ledger, Topic::Plain] {
         if cluster.plan.topics().contains(&topic) {
