@@ -21,13 +21,16 @@ pub type AnswerForwarded = Box<
 
 type CheckBatch = dyn Fn(&str, &TopicConfig, &Validated) -> Result<(), Refusal> + Send + Sync;
 type CatchUp = dyn Fn() -> BoxFuture<'static, Result<(), Refusal>> + Send + Sync;
+type HasAny = dyn Fn() -> BoxFuture<'static, Option<bool>> + Send + Sync;
 
-/// The schema registry, for topics that validate the schemas of their records.
+/// The schema registry, for topics that validate the schemas of their records, and for the deletion of its own.
 pub struct Schemas {
     /// Checks a batch for a topic against what this node knows now.
     pub check: Box<CheckBatch>,
     /// Waits until this node knows every schema that was registered before.
     pub catch_up: Box<CatchUp>,
+    /// Whether the registry's topic has a schema; `None` if it cannot be read now.
+    pub has_any: Box<HasAny>,
 }
 
 /// The functions must not keep the broker alive.

@@ -1,4 +1,5 @@
-//! Lets the broker ask the registry about the records for topics that validate their schemas.
+//! Lets the broker ask the registry about the records for topics that validate their schemas, and whether it
+//! has schemas.
 
 use std::cell::Cell;
 use std::sync::{Arc, Weak};
@@ -11,7 +12,7 @@ use klamm_broker::front::Schemas;
 use klamm_protocol::record::validate::Refusal;
 
 pub fn attach(service: &Arc<Service>) {
-    let (checking, waiting) = (Arc::downgrade(service), Arc::downgrade(service));
+    let [checking, waiting, counting] = [(); 3].map(|()| Arc::downgrade(service));
     let schemas = Schemas {
         check: Box::new(move |topic, config, batch| {
             let service = running(&checking)?;
@@ -34,6 +35,13 @@ pub fn attach(service: &Arc<Service>) {
             Box::pin(async move {
                 let caught_up = service?.reader.catch_up().await;
                 caught_up.map(drop).map_err(|error| for_now(error.message))
+            })
+        }),
+        has_any: Box::new(move || {
+            let service = counting.upgrade();
+            Box::pin(async move {
+                let view = service?.reader.try_catch_up().await.ok()?;
+                Some(view.state.with_prefix("").next().is_some())
             })
         }),
     };

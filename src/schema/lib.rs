@@ -73,6 +73,26 @@ impl Schema {
         each!(self, it => it.normalized())
     }
 
+    /// The canonical text with sorted members. `None` for Protobuf.
+    pub fn sorted(&self) -> Option<String> {
+        let mut json = self.as_json()?;
+        json.sort_keys();
+        Some(json.compact(value::Numbers::AsWritten))
+    }
+
+    /// A text that is the same for schemas that differ only in the order of members and the spelling of numbers.
+    /// `None` for Protobuf.
+    pub fn unordered(&self) -> Option<String> {
+        self.as_json().as_ref().map(json::key)
+    }
+
+    fn as_json(&self) -> Option<value::Value> {
+        match self {
+            Self::Protobuf(_) => None,
+            Self::Avro(_) | Self::Json(_) => value::Value::parse(&self.canonical()).ok(),
+        }
+    }
+
     /// The text that Confluent's registry stores for Protobuf. It can round defaults and reorder enums, so
     /// it only serves to recognize stored schemas.
     pub fn confluent_text(&self, normalize: bool) -> Option<String> {

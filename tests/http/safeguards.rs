@@ -1,5 +1,8 @@
 //! The commands, the REST proxy and the console share their safeguards.
 
+use kafka_protocol::messages::DeleteTopicsRequest;
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use klamm_base::ErrorCode;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_protocol::schema_ids::{HighestId, KeepSchemaIdsRequest};
 use serde_json::{Value, json};
@@ -9,6 +12,7 @@ use super::secured;
 use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
 use crate::support::cluster::Cluster;
+use crate::support::everyday::topic_name;
 
 fn register(http: &Http, subject: &str, field: &str) -> i64 {
     let schema = json!({"type": "record", "name": "R", "fields": [{"name": field, "type": "int"}]});
@@ -55,6 +59,60 @@ fn schemas_are_not_deleted_by_accident() {
 
         at.ok(&format!("topic delete {topic} --force"));
         assert_eq!(http.get("/subjects").ok(), json!([]));
+    }
+}
+
+#[test]
+fn other_tools_cannot_delete_the_topic_while_it_has_schemas() {
+    for topic in ["_schemas", "types"] {
+        let node = TestNode::start(&[&format!("schema.registry.topic={topic}")]);
+        let (http, mut client) = (Http::to(node.address()), node.connect());
+        client.make_topic("orders");
+        register(&http, "s", "a");
+        // Records still refer to a schema that is soft-deleted.
+        http.delete("/subjects/s").ok();
+
+        let all = DeleteTopicsRequest::default()
+            .with_topic_names(vec![topic_name(topic), topic_name("orders")])
+            .with_timeout_ms(10_000);
+        let results = client.call(5, &all).responses;
+        let of = |name: &str| {
+            results
+                .iter()
+                .find(|it| it.name == Some(topic_name(name)))
+                .unwrap()
+        };
+        assert_eq!(of("orders").error_code, 0);
+        let refusal = of(topic).error_message.as_deref().unwrap();
+        assert!(
+            refusal.contains("schema registry") && refusal.contains("klamm topic delete --force"),
+            "{refusal}"
+        );
+
+        let id = node
+            .node()
+            .broker()
+            .metadata
+            .image()
+            .topic(topic)
+            .unwrap()
+            .id;
+        let by_id = DeleteTopicsRequest::default()
+            .with_topics(vec![DeleteTopicState::default().with_topic_id(id)])
+            .with_timeout_ms(10_000);
+        assert_eq!(
+            client.call(6, &by_id).responses[0].error_code,
+            ErrorCode::InvalidTopicException.code()
+        );
+        assert_eq!(
+            http.delete(&format!("/v3/clusters/any/topics/{topic}"))
+                .status,
+            400
+        );
+        http.get("/schemas/ids/1").ok();
+
+        http.delete("/subjects/s?permanent=true").ok();
+        assert_eq!(client.delete_topic(topic), None);
     }
 }
 

@@ -1,7 +1,5 @@
 //! A source that sends nonsense ends no node and changes no copy.
 
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -9,6 +7,7 @@ use std::time::{Duration, Instant};
 use klamm_base::ErrorCode;
 use parking_lot::Mutex;
 
+use super::relay::relayed_site;
 use super::*;
 use crate::support::everyday::{batch, produce_request};
 
@@ -16,47 +15,17 @@ const FETCH: u8 = 1;
 const LIST_GROUPS: u8 = 16;
 const API_VERSIONS: u8 = 18;
 
-/// Changes a response to the API with this key.
+/// Changes a response to a link, for the API with this key.
 type Fault = Box<dyn FnMut(u8, &mut Vec<u8>) + Send>;
 
-/// A source whose responses to links pass through a fault.
-fn faulty_site(fault: &Arc<Mutex<Fault>>) -> (Site, SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    let site = Site::start(&[&format!("advertised.listeners=PLAINTEXT://{address}")]);
-    let (real, fault) = (site.node.address(), fault.clone());
-    std::thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let fault = fault.clone();
-            std::thread::spawn(move || relay(client, real, &fault));
+fn linked(fault: &Arc<Mutex<Fault>>) -> (Site, Site) {
+    let fault = fault.clone();
+    let (mut source, address) = relayed_site(&[], move |request, response| {
+        if request[10..].starts_with(b"klamm-link") {
+            fault.lock()(request[1], response);
         }
     });
-    (site, address)
-}
-
-fn relay(mut client: TcpStream, real: SocketAddr, fault: &Mutex<Fault>) -> io::Result<()> {
-    fn read(from: &mut TcpStream) -> io::Result<Vec<u8>> {
-        let mut length = [0; 4];
-        from.read_exact(&mut length)?;
-        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
-        from.read_exact(&mut frame).map(|()| frame)
-    }
-
-    let framed = |frame: &[u8]| [&(frame.len() as u32).to_be_bytes(), frame].concat();
-    let mut broker = TcpStream::connect(real)?;
-    loop {
-        let request = read(&mut client)?;
-        broker.write_all(&framed(&request))?;
-        let mut response = read(&mut broker)?;
-        if request[10..].starts_with(b"klamm-link") {
-            fault.lock()(request[1], &mut response);
-        }
-        client.write_all(&framed(&response))?;
-    }
-}
-
-fn linked(fault: &Arc<Mutex<Fault>>) -> (Site, Site) {
-    let ((mut source, address), mut target) = (faulty_site(fault), Site::start(&[]));
+    let mut target = Site::start(&[]);
     source.client.create_topic("t", &[]);
     source.client.produce("t", &[b"a"]);
     target

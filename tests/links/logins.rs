@@ -107,6 +107,15 @@ fn no_forwarded_write_fails_while_tokens_and_sessions_expire() {
         (tokens.load(Relaxed) >= enough).then_some(())
     });
     target.at.ok("link verify old --client-config java");
+    target.at.file(
+        "unused",
+        of_java(r"hu\\\\sh") + "\nsasl.oauthbearer.assertion.file=a",
+    );
+    let warnings = target.warnings("link verify old --client-config unused");
+    assert!(
+        warnings.contains("klamm does not use sasl.oauthbearer.assertion.file"),
+        "{warnings}"
+    );
 }
 
 #[test]

@@ -131,3 +131,21 @@ fn a_new_leader_knows_that_the_source_has_kept_tombstones_only_shortly() {
     here.ok("link recopy old --topics t");
     here.ok("link verify old");
 }
+
+#[test]
+fn status_fails_on_request_while_the_link_does_not_copy() {
+    let (source, target) = Site::pair("");
+    let await_code = |code| {
+        eventually("the exit code", || {
+            (target.at.run("link status old --exit-code").code == Some(code)).then_some(())
+        })
+    };
+    await_code(0);
+    target.at.ok("link alter old --pause");
+    await_code(1);
+    target.at.ok("link alter old --resume");
+    await_code(0);
+    drop(source);
+    await_code(1);
+    target.at.ok("link status old");
+}

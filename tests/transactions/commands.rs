@@ -4,6 +4,7 @@ use klamm_base::ErrorCode;
 use serde_json::json;
 
 use crate::cli::terminal::Terminal;
+use crate::http::client::Http;
 use crate::support::TestNode;
 use crate::transactions::by_hand::*;
 
@@ -118,6 +119,93 @@ fn consume_last_skips_transaction_markers() {
         at.ok("consume t --last 2 --isolation-level read-committed"),
         "a\nb\n"
     );
+}
+
+/// The topic `t` has a committed, an aborted, and another committed transaction.
+fn with_aborted_record() -> (TestNode, Txn) {
+    let node = TestNode::start(&[]);
+    let mut client = node.connect();
+    client.make_topic("t");
+    let mut txn = Txn::init(&mut client, "id", Speaks::V2);
+    for (value, commits) in [("a", true), ("aborted", false), ("b", true)] {
+        txn.send(&mut client, "t", 0, value).unwrap();
+        txn.end(&mut client, commits);
+        read_settled(&mut client, "t", 0);
+    }
+    (node, txn)
+}
+
+#[test]
+fn exports_have_only_committed_records() {
+    let (node, mut txn) = with_aborted_record();
+    let (at, http) = (Terminal::at(&node), Http::to(node.address()));
+    let export = "consume t --from-beginning -e --output json";
+    let exported = at.run(export);
+    assert_eq!(exported.stderr, "");
+    at.ok("topic create imported");
+    at.ok_with(&exported.stdout, "produce imported --input json");
+    at.ok("topic copy t copied");
+    for copy in ["imported", "copied"] {
+        assert_eq!(
+            at.ok(&format!("consume {copy} --from-beginning -e")),
+            "a\nb\n"
+        );
+    }
+    assert!(
+        at.ok(&format!("{export} --isolation-level read-uncommitted"))
+            .contains("aborted")
+    );
+
+    txn.send(&mut node.connect(), "t", 0, "open").unwrap();
+    let held = at.run(export);
+    assert_eq!(held.stdout, exported.stdout);
+    assert!(
+        held.stderr
+            .contains("a transaction is open in t-0 since offset 6"),
+        "{held:?}"
+    );
+    for (query, expected) in [
+        ("", json!(["a", "b"])),
+        ("offset=7", json!([])),
+        (
+            "isolation_level=read_uncommitted",
+            json!(["a", "aborted", "b", "open"]),
+        ),
+    ] {
+        let records = http
+            .get(&format!("/topics/t/partitions/0/records?{query}"))
+            .ok();
+        let values = records.as_array().unwrap().iter().map(|it| &it["value"]);
+        assert_eq!(json!(Vec::from_iter(values)), expected, "{query}");
+    }
+}
+
+#[test]
+fn consume_warns_once_if_it_prints_an_aborted_record() {
+    let (node, _) = with_aborted_record();
+    let at = Terminal::at(&node);
+    for (options, printed, warnings) in [
+        ("--from-beginning -e", "a\naborted\nb\n", 1),
+        ("--from-beginning --max-messages 2", "a\naborted\n", 1),
+        ("--last 2", "aborted\nb\n", 1),
+        ("--from-beginning --max-messages 1", "a\n", 0),
+        ("--last 1", "b\n", 0),
+        (
+            "--last 2 --isolation-level read-uncommitted",
+            "aborted\nb\n",
+            0,
+        ),
+    ] {
+        let ran = at.run(&format!("consume t {options}"));
+        assert_eq!(ran.stdout, printed, "{options}");
+        assert_eq!(
+            ran.stderr
+                .matches("aborted transactions, such as offset 2 of t-0")
+                .count(),
+            warnings,
+            "{options}: {ran:?}"
+        );
+    }
 }
 
 #[test]

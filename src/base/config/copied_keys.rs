@@ -19,6 +19,29 @@ const OWN_KEYS: [&str; 6] = [
 /// The beginnings of the keys of tiered storage.
 const OWN_PREFIXES: [&str; 2] = ["local.retention.", "remote."];
 
+/// The keys that decide which records a topic accepts, what it makes of them, and how long it keeps them. The defaults
+/// of all other keys suit the disks and the software of the source.
+const OF_RECORDS: [&str; 18] = [
+    "cleanup.policy",
+    "compression.type",
+    "confluent.key.schema.validation",
+    "confluent.key.subject.name.strategy",
+    "confluent.value.schema.validation",
+    "confluent.value.subject.name.strategy",
+    "delete.retention.ms",
+    DELIVERY_DELAY_MAX,
+    "errors.deadletterqueue.group.enable",
+    "max.compaction.lag.ms",
+    "max.decompressed.message.bytes",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+
 const UNLIMITED: &str = "9223372036854775807";
 /// The values that delete nothing.
 const KEEPING: [(&str, &str); 4] = [
@@ -55,8 +78,8 @@ pub struct CopiedKeys {
     pub unsupported: Vec<String>,
 }
 
-/// The values that make a topic behave as at the source. They include what it inherits from the brokers
-/// there, or its retention could become shorter at the promotion.
+/// The values that make a topic behave as at the source. Of what it inherits from the brokers there,
+/// they include only the keys about records. Without those, its retention could become shorter at the promotion.
 pub fn copied_keys<'a>(
     settings: &Settings,
     source: impl Iterator<Item = SourceValue<'a>>,
@@ -68,7 +91,7 @@ pub fn copied_keys<'a>(
             default.as_deref() == Some(value)
                 || default.as_deref() == known.check(value).ok().as_deref()
         });
-        if is_default && !is_own {
+        if !is_own && (is_default || !OF_RECORDS.contains(&key)) {
             continue;
         }
         let mut alone = vec![(key, Some(value))];
@@ -202,6 +225,32 @@ mod tests {
     }
 
     #[test]
+    fn only_defaults_about_records_are_copied() {
+        let source = [
+            ("flush.ms", "100"),
+            ("flush.messages", "1"),
+            ("segment.bytes", "134217728"),
+            ("segment.ms", "1209600000"),
+            ("min.cleanable.dirty.ratio", "0.2"),
+            ("retention.ms", "1000"),
+            ("max.message.bytes", "8000000"),
+            ("message.timestamp.type", "LogAppendTime"),
+        ];
+        for (number, (key, value)) in source.into_iter().enumerate() {
+            let expected = (number >= 5).then_some(value);
+            assert_eq!(copied(&source, key).as_deref(), expected, "{key}");
+            let own = SourceValue {
+                key,
+                value,
+                is_own: true,
+            };
+            let of_topic = copied_keys(&Settings::default(), [own].into_iter());
+            assert_eq!(of_topic.values[key], value);
+        }
+        assert!(OF_RECORDS.iter().all(|key| TOPIC.find(key).is_some()));
+    }
+
+    #[test]
     fn own_and_inherited_values_are_copied_unless_they_concern_nodes() {
         let source = [
             ("retention.ms", "-3600000", false),
@@ -210,7 +259,7 @@ mod tests {
             ("cleanup.policy", "delete", true),
             ("min.insync.replicas", "2", true),
             ("remote.storage.enable", "true", true),
-            ("segment.bytes", "1000", false),
+            ("segment.bytes", "1000", true),
             ("message.format.version", "2.8-IV1", false),
             ("confluent.placement.constraints", "{}", true),
         ];

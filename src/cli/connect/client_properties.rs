@@ -1,17 +1,22 @@
 //! Reads Kafka's `client.properties`, as people save it for `--command-config`: JAAS lines, PEM and
 //! PKCS12 stores, Windows line ends. The names of librdkafka for the same settings work, too.
 
-use std::collections::BTreeMap;
+use std::cell::OnceCell;
 use std::path::Path;
 
 use super::login::{Identity, Login, addresses};
 use super::password::from_file;
+use super::settings::{Settings, is_of_logins};
 use super::stores;
 use crate::config_import::properties;
 use crate::error::{CliError, Result};
 use crate::files;
+use crate::output::note;
 use klamm_base::config::def::sasl::{file_of_url, jaas};
+use klamm_base::visible::escaped;
+use klamm_client::words::list;
 use klamm_network::connection::{Credentials, TokenProvider, TokenSource};
+use klamm_network::security::tls::TlsClient;
 
 /// Only librdkafka has these keys, and its files have no escapes.
 const LITERAL: [&str; 4] = [
@@ -21,15 +26,39 @@ const LITERAL: [&str; 4] = [
     "sasl.oauthbearer.client.secret",
 ];
 const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+const URL_ENCODE: &str = "sasl.oauthbearer.header.urlencode";
+/// Kafka's classes that get a token as klamm does, without their packages.
+const OWN_CLASSES: [(&str, &[&str]); 2] = [
+    (
+        "sasl.login.callback.handler.class",
+        &[".OAuthBearerLoginCallbackHandler"],
+    ),
+    (
+        "sasl.oauthbearer.jwt.retriever.class",
+        &[
+            ".ClientCredentialsJwtRetriever",
+            ".DefaultJwtRetriever",
+            ".FileJwtRetriever",
+        ],
+    ),
+];
 
-/// Reads the file. Keys that have nothing to do with the connection are ignored.
+/// Reads the file, and warns of the settings of a login that have no effect. Other keys are ignored.
 pub(super) fn read(path: &Path) -> Result<Login> {
-    let text = files::read_properties(path)?;
-    let login = Properties::of(&text).login();
-    login.map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))
+    let properties = Properties::of(&files::read_properties(path)?);
+    let login = properties.login();
+    let login = login.map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))?;
+    if let Some(warning) = properties.unused(&login) {
+        note(format!("warning: {}: {warning}", path.display()));
+    }
+    Ok(login)
 }
 
-struct Properties(BTreeMap<String, String>);
+struct Properties {
+    keys: Settings,
+    /// Those of `sasl.jaas.config`, once the login has needed them.
+    options: OnceCell<Settings>,
+}
 
 /// What `security.protocol` requires.
 struct Protocol {
@@ -54,7 +83,32 @@ impl Properties {
                 line.to_owned()
             }
         });
-        Self(properties::read(&escaped.collect::<String>()))
+        Self {
+            keys: Settings::new(properties::read(&escaped.collect::<String>())),
+            options: OnceCell::new(),
+        }
+    }
+
+    /// Names the settings of logins that [`Self::login`] has not read. It shows no value.
+    fn unused(&self, login: &Login) -> Option<String> {
+        let keys = self.keys.unread().filter(|it| is_of_logins(it));
+        let options = self.options.get().into_iter().flat_map(Settings::unread);
+        let unused: Vec<String> = keys
+            .map(|it| escaped(it).to_string())
+            .chain(options.map(|it| format!("{} in sasl.jaas.config", escaped(it))))
+            .collect();
+        if unused.is_empty() {
+            return None;
+        }
+        let has = |start: &str| unused.iter().any(|it| it.starts_with(start));
+        let cause = if has("sasl.") && login.identity.is_none() {
+            " A login needs security.protocol=SASL_SSL or SASL_PLAINTEXT."
+        } else if has("ssl.") && login.tls.is_none() {
+            " TLS needs security.protocol=SSL or SASL_SSL."
+        } else {
+            " If the login works without them, remove them from the file."
+        };
+        Some(format!("klamm does not use {}.{cause}", list(&unused)))
     }
 
     fn login(&self) -> Result<Login> {
@@ -67,7 +121,7 @@ impl Properties {
                 false => None,
             },
             tls: match protocol.tls {
-                true => Some(stores::of_properties(&self.0)?),
+                true => Some(stores::of_properties(&self.keys)?),
                 false => None,
             },
         })
@@ -93,8 +147,8 @@ impl Properties {
                 .any(|one| value.contains(one))
         };
         match self
-            .0
-            .iter()
+            .keys
+            .all()
             .find(|(key, value)| is_used(key) && is_joined(value))
         {
             Some((key, _)) => Err(CliError::Usage(format!(
@@ -104,10 +158,8 @@ impl Properties {
         }
     }
 
-    /// The value of the first of these keys that is set.
     fn get(&self, keys: &[&str]) -> Option<&str> {
-        let found = keys.iter().find_map(|key| self.0.get(*key))?;
-        Some(found.trim()).filter(|value| !value.is_empty())
+        self.keys.get(keys)
     }
 
     fn protocol(&self) -> Result<Protocol> {
@@ -136,17 +188,19 @@ impl Properties {
         }
         let options = self.jaas_options()?;
         let option = |name: &str, key: &str| {
-            let value = options.get(name).map(String::as_str);
-            value.or_else(|| self.get(&[key])).ok_or_else(|| {
-                CliError::Usage(format!(
-                    "there is no {name} in sasl.jaas.config, and no {key}"
-                ))
-            })
+            options
+                .take(name)
+                .or_else(|| self.get(&[key]))
+                .ok_or_else(|| {
+                    CliError::Usage(format!(
+                        "there is no {name} in sasl.jaas.config, and no {key}"
+                    ))
+                })
         };
         let user = option("username", "sasl.username")?;
         let password = option("password", "sasl.password")?;
         let is_token = options
-            .get("tokenauth")
+            .take("tokenauth")
             .is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let sasl = match is_token {
             true => Credentials::delegation_token(user, password, mechanism),
@@ -155,19 +209,33 @@ impl Properties {
         Ok(Identity::new(sasl, password, name))
     }
 
-    fn jaas_options(&self) -> Result<BTreeMap<String, String>> {
-        let Some(text) = self.get(&["sasl.jaas.config"]) else {
-            return Ok(BTreeMap::new());
-        };
-        let entries =
-            jaas::parse(text).map_err(|why| CliError::Usage(format!("sasl.jaas.config: {why}")))?;
-        Ok(jaas::options(entries.into_iter()))
+    fn jaas_options(&self) -> Result<&Settings> {
+        let entries = self.get(&["sasl.jaas.config"]).map(jaas::parse).transpose();
+        let entries = entries.map_err(|why| CliError::Usage(format!("sasl.jaas.config: {why}")))?;
+        let options = jaas::options(entries.into_iter().flatten());
+        Ok(self.options.get_or_init(|| Settings::new(options)))
     }
 
     fn oauth(&self) -> Result<Identity> {
         let options = self.jaas_options()?;
-        let of_java = options.iter().filter_map(|(name, value)| {
-            Some(format!("{}={value}", name.strip_prefix("extension_")?))
+        self.keys.accept("sasl.oauthbearer.method", |it| {
+            it.eq_ignore_ascii_case("oidc")
+        });
+        self.keys.accept("sasl.oauthbearer.grant.type", |it| {
+            it == "client_credentials"
+        });
+        for (key, classes) in OWN_CLASSES {
+            self.keys.accept(key, |class| {
+                class.starts_with("org.apache.kafka.")
+                    && classes.iter().any(|it| class.ends_with(it))
+            });
+        }
+        let of_java = options.all().filter_map(|(name, _)| {
+            Some(format!(
+                "{}={}",
+                name.strip_prefix("extension_")?,
+                options.take(name)?
+            ))
         });
         let of_librdkafka = self
             .get(&["sasl.oauthbearer.extensions"])
@@ -196,21 +264,16 @@ impl Properties {
         ))
     }
 
-    fn provider(&self, url: &str, mut options: BTreeMap<String, String>) -> Result<TokenProvider> {
+    fn provider(&self, url: &str, options: &Settings) -> Result<TokenProvider> {
         let is_https = url.starts_with("https://");
         if !(is_https || url.starts_with("http://")) || url.contains('@') {
             return Err(CliError::Usage(format!(
                 "OAUTHBEARER needs {TOKEN_URL}: file:///PATH for a file with a token, or the https:// URL of a provider, without a user in it"
             )));
         }
-        options.extend(
-            self.get(&["https.ca.location"])
-                .map(|it| ("ssl.ca.location".into(), it.into())),
-        );
         let find = |keys: &[&str], option: &str| {
-            self.get(keys)
-                .map(str::to_owned)
-                .or(options.get(option).cloned())
+            let value = self.get(keys).or_else(|| options.take(option));
+            value.map(str::to_owned)
         };
         let credential = |part: &str, option: &str| {
             let [java, librdkafka] =
@@ -221,15 +284,44 @@ impl Properties {
                 ))
             })
         };
-        Ok(TokenProvider {
+        let provider = TokenProvider {
             url: url.to_owned(),
             tls: is_https
-                .then(|| stores::of_properties(&options))
+                .then(|| self.tls_of_provider(options))
                 .transpose()?,
             client_id: credential("id", "clientId")?,
             client_secret: credential("secret", "clientSecret")?,
             scope: find(&["sasl.oauthbearer.scope"], "scope"),
-        })
+        };
+        match self
+            .get(&[URL_ENCODE])
+            .map(str::to_ascii_lowercase)
+            .as_deref()
+        {
+            None | Some("false") => Ok(provider),
+            Some("true") => Ok(provider.url_encoded()),
+            Some(_) => Err(CliError::Usage(format!(
+                "{URL_ENCODE} must be true or false"
+            ))),
+        }
+    }
+
+    /// Java's clients have it in the JAAS line, and librdkafka in keys of its own.
+    fn tls_of_provider(&self, options: &Settings) -> Result<TlsClient> {
+        let of_librdkafka = ["location", "pem"].into_iter().filter_map(|form| {
+            let value = self.get(&[&format!("https.ca.{form}")])?;
+            Some((format!("ssl.ca.{form}"), value.to_owned()))
+        });
+        let of_java = options
+            .all()
+            .map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let both = Settings::new(of_java.chain(of_librdkafka).collect());
+        let tls = stores::of_properties(&both)?;
+        let unread: Vec<&str> = both.unread().collect();
+        for (name, _) in options.all() {
+            options.accept(name, |_| !unread.contains(&name));
+        }
+        Ok(tls)
     }
 }
 
@@ -286,6 +378,70 @@ sasl.password=hunter2
     fn login_is_used_only_if_the_protocol_needs_it() {
         let told = login("sasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=b\nretries=3\n");
         assert_eq!(told.unwrap(), "[] None");
+    }
+
+    fn unused(text: &str) -> Option<String> {
+        let properties = Properties::of(text);
+        properties.unused(&properties.login().unwrap())
+    }
+
+    const OAUTH: &str = "\
+security.protocol=SASL_PLAINTEXT
+sasl.mechanism=OAUTHBEARER
+sasl.oauthbearer.token.endpoint.url=http://127.0.0.1:1/token
+sasl.login.callback.handler.class=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler
+sasl.jaas.config=M required clientId=a clientSecret=\"q8+Zt/0 w-1=\" extension_pool=p;
+retries=3
+";
+
+    #[test]
+    fn settings_of_a_login_without_an_effect_are_named() {
+        assert_eq!(unused(OAUTH), None);
+        for (line, named) in [
+            (
+                "sasl.oauthbearer.assertion.file=hunter2",
+                "sasl.oauthbearer.assertion.file",
+            ),
+            (
+                "sasl.login.callback.handler.class=org.example.Handler",
+                "handler.class",
+            ),
+            (
+                "sasl.jaas.config=M required clientId=a clientSecret=b audience=hunter2;",
+                "audience in sasl.jaas.config",
+            ),
+            (
+                "ssl.truststore.password=hunter2",
+                "TLS needs security.protocol",
+            ),
+            (
+                "security.protocol=PLAINTEXT",
+                "A login needs security.protocol",
+            ),
+        ] {
+            let warning = unused(&format!("{OAUTH}{line}")).expect(line);
+            assert!(
+                warning.contains(named) && !warning.contains("hunter2"),
+                "{warning}"
+            );
+        }
+    }
+
+    #[test]
+    fn secret_is_encoded_only_if_the_file_says_so() {
+        for (line, secret) in [
+            ("", "q8+Zt/0 w-1="),
+            ("sasl.oauthbearer.header.urlencode=false", "q8+Zt/0 w-1="),
+            (
+                "sasl.oauthbearer.header.urlencode=True",
+                "q8%2BZt%2F0%20w-1%3D",
+            ),
+        ] {
+            let properties = Properties::of(&format!("{OAUTH}{line}"));
+            let options = properties.jaas_options().unwrap();
+            let provider = properties.provider("http://127.0.0.1:1", options).unwrap();
+            assert_eq!(provider.client_secret, secret);
+        }
     }
 
     #[test]

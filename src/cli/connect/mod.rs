@@ -7,6 +7,7 @@ mod own_node;
 pub mod password;
 pub mod profile;
 mod registry;
+mod settings;
 pub mod source;
 mod stores;
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use super::settings::Settings;
 use crate::error::{CliError, Result};
 use crate::files::read_text;
 use klamm_base::config::def::tls::TlsConfig;
@@ -54,8 +55,12 @@ pub(super) fn of_options(
 }
 
 /// The TLS of a `client.properties`, with the names of Java's clients or of librdkafka.
-pub(super) fn of_properties(given: &BTreeMap<String, String>) -> Result<TlsClient> {
-    let get = |key: &str| given.get(key).map(|value| value.trim());
+pub(super) fn of_properties(given: &Settings) -> Result<TlsClient> {
+    let get = |key: &str| given.take(key).map(str::trim);
+    // The handshake chooses the newest of `ssl.enabled.protocols`.
+    given.accept("ssl.protocol", |it| {
+        ["TLS", "TLSv1.2", "TLSv1.3"].contains(&it)
+    });
     if get("enable.ssl.certificate.verification") == Some("false") {
         return Err(CliError::Usage(
             "klamm always checks certificates; instead of enable.ssl.certificate.verification=false, set ssl.ca.location to the certificate authority of the cluster".into(),

@@ -4,6 +4,7 @@ mod decoding;
 mod membership;
 mod reading;
 mod start;
+mod transactions;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use self::decoding::Decoding;
 use self::membership::Membership;
 use self::reading::Reading;
 use self::start::{Start, positions};
+use self::transactions::{ShownTransactions, warn_of_open};
 use self::worker::Worker;
 use super::choice::chosen_topics;
 use super::connect::Connect;
@@ -86,9 +88,10 @@ pub struct ConsumeArgs {
     end: End,
     #[command(flatten)]
     membership: MembershipArgs,
-    /// Whether to show records of uncommitted transactions
-    #[arg(long, value_enum, value_name = "LEVEL", default_value_t = IsolationName::ReadUncommitted)]
-    isolation_level: IsolationName,
+    /// Whether to show records of open and aborted transactions [default: read-committed with --output json,
+    /// otherwise read-uncommitted]
+    #[arg(long, value_enum, value_name = "LEVEL")]
+    isolation_level: Option<IsolationName>,
     /// Read from replicas in this rack, if the cluster has replica.selector.class
     #[arg(long, conflicts_with = "share_group")]
     rack: Option<String>,
@@ -269,9 +272,20 @@ impl ConsumeArgs {
         };
         let partitions = self.partitions(&choice, &counts)?;
         let isolation = match self.isolation_level {
-            IsolationName::ReadUncommitted => IsolationLevel::ReadUncommitted,
-            IsolationName::ReadCommitted => IsolationLevel::ReadCommitted,
+            Some(IsolationName::ReadUncommitted) => IsolationLevel::ReadUncommitted,
+            Some(IsolationName::ReadCommitted) => IsolationLevel::ReadCommitted,
+            // An import of this output would turn aborted records into committed ones.
+            None if self.format.is_json() => IsolationLevel::ReadCommitted,
+            None => IsolationLevel::ReadUncommitted,
         };
+        let mut shown = None;
+        match (self.isolation_level, isolation) {
+            (None, IsolationLevel::ReadUncommitted) => shown = Some(ShownTransactions::default()),
+            (None, IsolationLevel::ReadCommitted) if self.has_last_record() => {
+                warn_of_open(&client, &partitions).await?
+            }
+            _ => {}
+        }
         let group = self.membership.group.clone().map(|group| {
             Membership::new(
                 client.clone(),
@@ -304,6 +318,7 @@ impl ConsumeArgs {
             exit_at_end: self.end.exit_at_end,
             idle: self.end.timeout_ms,
             latest: None,
+            shown,
             group,
         };
         if reading.group.is_none() {

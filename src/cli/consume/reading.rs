@@ -10,6 +10,7 @@ use tokio::time::{Instant, interval, sleep};
 
 use super::decoding;
 use super::membership::{Assigned, COMMIT_INTERVAL, Membership};
+use super::transactions::ShownTransactions;
 use crate::error::{CliError, Result};
 use crate::output::{self, note};
 use crate::runtime;
@@ -49,6 +50,8 @@ pub struct Reading {
     pub idle: Option<Duration>,
     /// The latest records, which are printed at the end.
     pub latest: Option<Latest>,
+    /// `None` if the user needs no warning of aborted records, or has got it.
+    pub shown: Option<ShownTransactions>,
 }
 
 impl Reading {
@@ -67,6 +70,11 @@ impl Reading {
         };
         let written = self.write_latest();
         let left = self.leave(interrupted).await;
+        match self.shown.take() {
+            Some(shown) if result.is_ok() && !interrupted => shown.warn_at_exit(&self.client).await,
+            Some(shown) => drop(shown.warn()),
+            None => {}
+        }
         written
             .and(left)
             .and(result)
@@ -170,6 +178,7 @@ impl Reading {
             partition,
             mut records,
             position,
+            transactions,
             ..
         } = fetched;
         let stop = self
@@ -185,11 +194,22 @@ impl Reading {
         }
         let decoder = self.writer.decoder.as_mut();
         self.choice.select(&partition, &mut records, decoder);
+        let mut offsets = Vec::new();
+        if self.shown.is_some() && !transactions.is_empty() {
+            offsets.extend(records.iter().map(|it| it.offset));
+        }
         match &mut self.latest {
             Some(latest) => latest.keep(&partition, records),
             None => {
                 let written = self.writer.write(&partition, records, &mut io::stdout());
                 done = written.map_err(CliError::Output)?.unwrap_or(done);
+            }
+        }
+        if let Some(shown) = &mut self.shown {
+            offsets.retain(|it| *it < done);
+            shown.add(&partition, &transactions, &offsets);
+            if self.latest.is_none() && shown.warn() {
+                self.shown = None;
             }
         }
         if let Some(group) = &mut self.group {
@@ -205,7 +225,11 @@ impl Reading {
         let Some(latest) = self.latest.take() else {
             return Ok(());
         };
-        let written = self.writer.write_latest(latest, &mut io::stdout());
+        let records: Vec<_> = latest.into_records().collect();
+        if let Some(shown) = &mut self.shown {
+            shown.keep(&records);
+        }
+        let written = self.writer.write_latest(records, &mut io::stdout());
         written.map_err(CliError::Output)
     }
 

@@ -48,6 +48,9 @@ pub struct Status {
     /// Say whether this group can move to this cluster now
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["topics", "partitions"])]
     group: Option<String>,
+    /// Exit with 1 if the link is paused, cannot reach the source, or does not copy a topic or partition
+    #[arg(long, conflicts_with = "group")]
+    exit_code: bool,
 }
 
 #[derive(Serialize)]
@@ -100,7 +103,14 @@ impl Status {
                 .filter(|it| !it.is_empty())
                 .collect::<Vec<String>>()
                 .join("\n")
-        })
+        })?;
+        match self.exit_code && !link.copies_everything() {
+            true => Err(CliError::failed(format!(
+                "link {} does not copy everything now",
+                link.name
+            ))),
+            false => Ok(()),
+        }
     }
 }
 

@@ -24,6 +24,7 @@ use klamm_client::link::verify::{Comparison, Range, compare};
 use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::words::plural;
+use klamm_network::connection::ClientError;
 use klamm_protocol::links::{DescribedLink, DescribedMirror, Note, note};
 
 const PARTITIONS_AT_ONCE: usize = 4;
@@ -34,7 +35,7 @@ const ARRIVAL: Duration = Duration::from_secs(8);
 
 #[derive(Args)]
 #[command(
-    after_help = "Reads all records of both clusters as an ordinary client, so it needs the login for the source again. It compares the offsets and checksums of all batches, up to the end that the source has when a topic's turn comes. For a compacted topic, it compares the last committed value of each key. The exit code is 0 if every matching topic of the source has an equal mirror, every group has offsets here, and none is known to be hidden from the login. Only the right DESCRIBE on the source's cluster proves that; without it, the command warns.
+    after_help = "Reads all records of both clusters as an ordinary client, so it needs the login for the source again. It compares the records of all batches, up to the end that the source has when a topic's turn comes. For a compacted topic, it compares the last committed value of each key. The exit code is 0 if every matching topic of the source has an equal mirror, every group has offsets here, and none is known to be hidden from the login. Only the right DESCRIBE on the source's cluster proves that; without it, the command warns.
 
 Examples:
   klamm link verify old
@@ -384,6 +385,17 @@ impl Pair<'_> {
                         self.bounds(OWN, one).await?[partition],
                         self.bounds(SOURCE, one).await?[partition],
                     );
+                }
+                // The other partitions can still be compared.
+                Err(ClientError::Refused {
+                    code: ErrorCode::RequestTimedOut,
+                    message: Some(why),
+                    ..
+                }) => {
+                    return Ok(Comparison {
+                        difference: Some(format!("it cannot be compared, because {why}")),
+                        ..Comparison::default()
+                    });
                 }
                 Err(error) => return Err(error.into()),
                 Ok(mut comparison) => {

@@ -4,8 +4,8 @@ use clap::Args;
 
 use crate::connect::{Connect, SourceRegistry};
 use crate::error::{CliError, Result};
-use crate::output::Format;
-use klamm_client::registry::Registry;
+use crate::output::{Format, note};
+use klamm_client::registry::{Registry, RegistryError};
 use klamm_client::words::plural;
 
 #[derive(Args)]
@@ -31,17 +31,22 @@ pub struct Copy {
 
 impl Copy {
     pub async fn run(self, connect: &Connect, registry: &Registry, format: Format) -> Result {
-        let contents = self
-            .source
-            .open(connect)?
-            .contents()
-            .await
-            .map_err(|error| {
-                CliError::failed_with_tip(
-                    format!("the source: {error}"),
-                    "--from has its URL, and --from-user and --from-password-file its login",
-                )
-            })?;
+        let source = self.source.open(connect)?;
+        let at_source = |error: RegistryError| {
+            CliError::failed_with_tip(
+                format!("the source: {error}"),
+                "--from has its URL, and --from-user and --from-password-file its login",
+            )
+        };
+        let contents = source.contents().await.map_err(at_source)?;
+        let unlisted = source.unlisted_ids(&contents).await.map_err(at_source)?;
+        if !unlisted.is_empty() {
+            note(format!(
+                "warning: the source has {} that it lists under no subject, such as id {}. They were probably deleted there, and are not copied. If records still use them, register them again at the source, and repeat the copy.",
+                plural(unlisted.len() as i64, "schema"),
+                unlisted[0]
+            ));
+        }
         let mut copied = registry.import(&contents, self.dry_run).await?;
         if !copied.failures.is_empty() {
             let mode = if copied.is_importing {

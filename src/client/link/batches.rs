@@ -1,4 +1,4 @@
-//! Reads the batches of one partition as they are stored, and compares those of two clusters.
+//! Reads the batches of one partition as they are stored.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,59 +17,17 @@ use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::Batch;
-use klamm_protocol::record::legacy::is_converted;
 
-/// How the first batch that a source returns for the last offset of a mirror relates to the mirror's batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Likeness {
-    Equal,
-    /// Compaction has changed one of them, or has removed the source's. This proves nothing.
-    Compacted,
-    Different,
-}
+/// How long a source may take for records that it has. Before Kafka 3.8, a broker abandons a read from tiered
+/// storage after the wait of the fetch, so shorter waits may never get an answer.
+pub const PATIENT_WAIT: Duration = Duration::from_secs(5);
 
-pub fn likeness(own: &BatchHeader, source: &BatchHeader, is_compacted: bool) -> Likeness {
-    // Compaction keeps these fields.
-    let identity = |it: &BatchHeader| {
-        let producer = (it.producer_id, it.producer_epoch, it.base_sequence);
-        (it.base_offset, it.last_offset_delta, producer)
-    };
-    let is_cleaned = |it: &BatchHeader| lacks_records(it) || it.delete_horizon_ms().is_some();
-    if identity(own) != identity(source) {
-        let is_removed = source.base_offset > own.last_offset();
-        // In the old formats, compaction does not keep the first offset of a batch.
-        let is_shortened = is_converted(source)
-            && source.base_offset > own.base_offset
-            && source.last_offset() == own.last_offset();
-        return if is_compacted && (is_removed || is_shortened) {
-            Likeness::Compacted
-        } else {
-            Likeness::Different
-        };
-    }
-    if own.crc == source.crc {
-        Likeness::Equal
-    } else if is_cleaned(own) || is_cleaned(source) || may_be_packed_differently(own, source) {
-        Likeness::Compacted
-    } else {
-        Likeness::Different
-    }
-}
-
-/// A converted batch is compressed again, and another release or processor may get other bytes.
-pub(super) fn may_be_packed_differently(own: &BatchHeader, source: &BatchHeader) -> bool {
-    let [own_fields, source_fields] = [own, source].map(|it| BatchHeader {
-        batch_length: 0,
-        leader_epoch: 0,
-        crc: 0,
-        ..*it
-    });
-    is_converted(source) && source.compression_id() != 0 && own_fields == source_fields
-}
-
-/// Whether a batch has fewer records than offsets.
-pub fn lacks_records(batch: &BatchHeader) -> bool {
-    batch.record_count <= batch.last_offset_delta
+/// For a partition whose fetches stay empty below its `end`. Nothing in the protocol tells the two causes apart, but
+/// a later record proves a gap.
+pub fn no_records_from(offset: Offset, end: Offset) -> String {
+    format!(
+        "the source ends at offset {end}, but sends no records from offset {offset} on. If it reads them from tiered storage, wait. If compaction has removed them, write one more record to this partition at the source"
+    )
 }
 
 /// Fetches from the leader of a partition, and follows it when it changes.
@@ -111,7 +69,7 @@ impl<'a> PartitionReader<'a> {
         }
     }
 
-    /// At least one batch, if there is one.
+    /// At least one batch, for an offset below the end. The error is REQUEST_TIMED_OUT if the leader sends none.
     pub async fn read(
         &mut self,
         offset: Offset,
@@ -120,7 +78,7 @@ impl<'a> PartitionReader<'a> {
     ) -> Result<PartitionData, ClientError> {
         let options = ConsumerOptions {
             isolation,
-            max_wait: Duration::from_millis(100),
+            max_wait: PATIENT_WAIT,
             partition_max_bytes: max_bytes,
             ..ConsumerOptions::default()
         };
@@ -153,81 +111,16 @@ impl<'a> PartitionReader<'a> {
         let (_, data) = rows
             .pop()
             .ok_or_else(|| refused(ErrorCode::UnknownServerError))?;
-        let is_late = are_records_late(&data, offset, options.isolation);
-        data.error_code
-            .err()
-            .or(is_late.then_some(ErrorCode::RequestTimedOut))
-            .map_or(Ok(data), |code| Err(refused(code)))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use klamm_protocol::record::batch::attributes::DELETE_HORIZON;
-
-    #[test]
-    fn only_the_traces_of_compaction_excuse_another_checksum() {
-        let own = BatchHeader {
-            base_offset: 10,
-            last_offset_delta: 2,
-            record_count: 3,
-            ..BatchHeader::parse(&[0; 61]).unwrap()
-        };
-        let other = BatchHeader { crc: 1, ..own };
-        let cases = [
-            (
-                BatchHeader {
-                    leader_epoch: 9,
-                    ..own
-                },
-                Likeness::Equal,
-            ),
-            (other, Likeness::Different),
-            (
-                BatchHeader {
-                    record_count: 1,
-                    ..other
-                },
-                Likeness::Compacted,
-            ),
-            (
-                BatchHeader {
-                    attributes: DELETE_HORIZON,
-                    ..other
-                },
-                Likeness::Compacted,
-            ),
-            (
-                BatchHeader {
-                    record_count: 1,
-                    producer_id: 4,
-                    ..other
-                },
-                Likeness::Different,
-            ),
-            (
-                BatchHeader {
-                    base_offset: 12,
-                    ..other
-                },
-                Likeness::Different,
-            ),
-            (
-                BatchHeader {
-                    base_offset: 13,
-                    ..other
-                },
-                Likeness::Compacted,
-            ),
-        ];
-        for (source, expected) in cases {
-            assert_eq!(likeness(&own, &source, true), expected, "{source:?}");
+        if let Some(code) = data.error_code.err() {
+            return Err(refused(code));
         }
-        let later = BatchHeader {
-            base_offset: 13,
-            ..own
-        };
-        assert_eq!(likeness(&own, &later, false), Likeness::Different);
+        if are_records_late(&data, offset, options.isolation) {
+            return Err(ClientError::refused_with(
+                format!("partition {}", self.partition),
+                ErrorCode::RequestTimedOut,
+                Some(&no_records_from(offset, data.high_watermark)),
+            ));
+        }
+        Ok(data)
     }
 }

@@ -6,19 +6,16 @@
 //!
 //! Invariant: without notes and warnings, the inventory is complete.
 
-use std::collections::{BTreeMap, HashMap};
-
-use futures_util::future::join_all;
+use std::collections::BTreeMap;
 
 use super::groups::AllOffsets;
 use super::selection::{Selection, examples};
+use super::sizes::Reported;
 use super::source::{self, SourceError};
 use crate::cluster::Topics;
-use crate::log_dirs::{Dir, dirs_of};
 use crate::metadata::Topic;
 use crate::{Client, ClusterMetadata};
 use klamm_base::ErrorCode;
-use klamm_base::ids::BrokerId;
 use klamm_base::metadata::links::Link;
 use klamm_network::connection::ClientError;
 use klamm_protocol::links::{Note, note};
@@ -27,8 +24,7 @@ pub struct Inventory {
     /// With all topics that the login can see.
     pub metadata: ClusterMetadata,
     selected: Vec<String>,
-    /// The bytes of one replica, by topic. `None` if the source does not tell.
-    pub sizes: Option<HashMap<String, i64>>,
+    pub replicas: Reported,
     pub groups: AllOffsets,
     /// While either has a note, no copy counts as complete.
     pub hidden_topics: Vec<Note>,
@@ -57,14 +53,14 @@ impl Inventory {
                 .filter(|it| is_selected(it))
                 .cloned()
                 .collect(),
-            sizes: sizes(source, &metadata).await,
+            replicas: Reported::read(source, metadata.brokers.keys().copied()).await,
             groups: source.await_offsets_of_groups(&is_wanted).await?,
             hidden_topics: Vec::new(),
             hidden_groups: Vec::new(),
             warnings: passed_over(&metadata, link, &|it| in_part(it) && !in_link(it)),
             metadata,
         };
-        if inventory.sizes.is_some() {
+        if !inventory.replicas.is_empty() {
             inventory.find_hidden_topics(source, &is_selected).await?;
         } else {
             inventory.try_examples(source, link, only).await?;
@@ -97,14 +93,9 @@ impl Inventory {
         source: &Client,
         is_selected: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<(), ClientError> {
-        let stored = self
-            .sizes
-            .iter()
-            .flat_map(HashMap::keys)
-            .map(String::as_str);
-        let unlisted: Vec<&str> = stored
-            .filter(|it| !self.metadata.topics.contains_key(*it) && is_selected(it))
-            .collect();
+        let mut unlisted = Vec::from_iter(self.replicas.topics());
+        unlisted.retain(|it| !self.metadata.topics.contains_key(*it) && is_selected(it));
+        unlisted.sort_unstable();
         // Others were created or deleted a moment ago.
         for name in denied_topics(source, &unlisted).await? {
             let text = format!(
@@ -156,7 +147,8 @@ impl Inventory {
                 .filter_map(|it| patterns.get(it.as_str()))
                 .map(|it| uncovered("groups", it)),
         );
-        if self.hidden().next().is_none() {
+        // A source without topics has no replicas to show.
+        if self.hidden().next().is_none() && !self.metadata.topics.is_empty() {
             self.warnings.push(Note::warning(
                 "The source does not show its log directories, which needs the right DESCRIBE on its cluster. So its size is unknown, and rules for single topics or groups may hide them.",
             ));
@@ -224,32 +216,4 @@ fn uncovered(kind: &str, pattern: &str) -> Note {
 
 fn hidden(text: String) -> Note {
     Note::new(note::HIDDEN, text)
-}
-
-/// The bytes of each topic, with the largest replica of each partition.
-async fn sizes(source: &Client, metadata: &ClusterMetadata) -> Option<HashMap<String, i64>> {
-    let dirs = all_dirs(source, metadata.brokers.keys().copied())
-        .await
-        .filter(|dirs| !dirs.is_empty())?;
-    let mut largest = HashMap::new();
-    for (partition, bytes) in dirs.iter().flat_map(Dir::replicas) {
-        let known: &mut i64 = largest.entry(partition).or_default();
-        *known = bytes.max(*known);
-    }
-    let mut sizes = HashMap::new();
-    for (partition, bytes) in largest {
-        let sum: &mut i64 = sizes.entry(partition.topic.to_string()).or_default();
-        *sum = sum.saturating_add(bytes);
-    }
-    Some(sizes)
-}
-
-/// `None` unless all brokers answer.
-pub async fn all_dirs(
-    client: &Client,
-    brokers: impl Iterator<Item = BrokerId>,
-) -> Option<Vec<Dir>> {
-    let answers = join_all(brokers.map(|id| dirs_of(client, id, None))).await;
-    let answers: Vec<Vec<Dir>> = answers.into_iter().collect::<Result<_, _>>().ok()?;
-    Some(answers.into_iter().flatten().collect())
 }

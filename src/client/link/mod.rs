@@ -3,7 +3,9 @@
 pub mod batches;
 pub mod groups;
 pub mod inventory;
+pub mod likeness;
 pub mod selection;
+pub mod sizes;
 pub mod source;
 pub mod status;
 pub mod verify;

@@ -106,6 +106,23 @@ impl LinkStatus {
             topics,
         }
     }
+
+    /// A lag does not count, and neither does a topic that is promoted.
+    pub fn copies_everything(&self) -> bool {
+        let obstacles = [
+            note::SOURCE_UNREACHABLE,
+            note::NODE_SILENT,
+            note::TOPIC_NOT_COPIED,
+            note::HIDDEN,
+        ];
+        let is_copied = |topic: &MirrorStatus| {
+            let working = topic.partitions.iter().filter(|it| it.problem.is_none());
+            topic.state == "promoted" || working.count() == topic.partition_count as usize
+        };
+        self.state != "paused"
+            && self.topics.iter().all(is_copied)
+            && !self.notes.iter().any(|it| obstacles.contains(&&*it.kind))
+    }
 }
 
 impl MirrorStatus {

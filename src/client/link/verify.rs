@@ -1,25 +1,25 @@
 //! Compares a partition with its mirror, as an ordinary client of both clusters.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use twox_hash::XxHash3_128;
 
-use super::batches::{Likeness, PartitionReader, likeness, may_be_packed_differently};
+use super::batches::PartitionReader;
+use super::likeness::Likeness;
 use crate::consumer::fetch::{self, ConsumerOptions};
 use crate::offsets::IsolationLevel;
 use klamm_base::ids::Offset;
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::Batch;
-use klamm_protocol::record::owned::{self, Record};
+use klamm_protocol::record::owned::Record;
 
 const FETCH_BYTES: i32 = 4 << 20;
 /// About how much of a log's end must be equal before it is adopted.
 const TAIL_BYTES: i32 = 64 << 10;
-const UNPACKED_BYTES: usize = 64 << 20;
 /// A partition with more keys is read several times, each time for a part of them.
 const MAX_KEYS: usize = 1 << 21;
 
@@ -59,6 +59,7 @@ struct Batches<'a> {
     position: Offset,
     fetch_bytes: i32,
     fetched: Bytes,
+    /// The batch that [`Self::next`] has returned last.
     last: Bytes,
 }
 
@@ -71,20 +72,6 @@ impl<'a> Batches<'a> {
             fetched: Bytes::new(),
             last: Bytes::new(),
         }
-    }
-
-    /// The records of the last batch; `None` if they cannot be read.
-    fn records(&self) -> Option<Vec<Record>> {
-        let batch = owned::decode(&self.last, UNPACKED_BYTES).next()?.ok()?;
-        batch.records().map(Result::ok).collect()
-    }
-
-    async fn headers(mut self, end: Offset) -> Result<BTreeMap<Offset, BatchHeader>, ClientError> {
-        let mut all = BTreeMap::new();
-        while let Some(header) = self.next(end).await? {
-            all.insert(header.base_offset, header);
-        }
-        Ok(all)
     }
 
     /// The header of the next batch below `end`, after a check of its checksum.
@@ -114,6 +101,59 @@ impl<'a> Batches<'a> {
         }
         Ok(None)
     }
+
+    /// The batch after `current` if that begins at `offset`, and otherwise `current`.
+    async fn pass(
+        &mut self,
+        current: Option<BatchHeader>,
+        offset: Offset,
+        end: Offset,
+    ) -> Result<Option<BatchHeader>, ClientError> {
+        if current.is_some_and(|it| it.base_offset == offset) {
+            return self.next(end).await;
+        }
+        Ok(current)
+    }
+}
+
+/// The batches of two clusters, side by side.
+struct Pairs<'a> {
+    source: Batches<'a>,
+    own: Batches<'a>,
+    range: Range,
+}
+
+impl Pairs<'_> {
+    /// Calls `visit` with the first offset of each batch of either side, until it returns false.
+    async fn walk(
+        mut self,
+        mut visit: impl FnMut(Offset, Likeness) -> bool,
+    ) -> Result<(), ClientError> {
+        let Range {
+            end, is_compacted, ..
+        } = self.range;
+        let (mut theirs, mut ours) = tokio::try_join!(self.source.next(end), self.own.next(end))?;
+        loop {
+            let [their_base, our_base] = [theirs, ours].map(|it| it.map(|it| it.base_offset));
+            let Some(offset) = their_base.into_iter().chain(our_base).min() else {
+                return Ok(());
+            };
+            let likeness = if their_base == our_base {
+                Likeness::of_batches(&self.own.last, &self.source.last, is_compacted)
+            } else if is_compacted {
+                Likeness::Compacted
+            } else {
+                Likeness::Different
+            };
+            if !visit(offset, likeness) {
+                return Ok(());
+            }
+            (theirs, ours) = tokio::try_join!(
+                self.source.pass(theirs, offset, end),
+                self.own.pass(ours, offset, end)
+            )?;
+        }
+    }
 }
 
 async fn compare_batches(
@@ -121,35 +161,20 @@ async fn compare_batches(
     mirror: PartitionReader<'_>,
     range: Range,
 ) -> Result<Comparison, ClientError> {
-    let (mut source, mut mirror) = (
-        Batches::new(source, range.start, FETCH_BYTES),
-        Batches::new(mirror, range.start, FETCH_BYTES),
-    );
+    let pairs = Pairs {
+        source: Batches::new(source, range.start, FETCH_BYTES),
+        own: Batches::new(mirror, range.start, FETCH_BYTES),
+        range,
+    };
     let mut comparison = Comparison::default();
-    while comparison.difference.is_none() {
-        let (theirs, ours) = tokio::try_join!(source.next(range.end), mirror.next(range.end))?;
-        let has_same_records = ours.zip(theirs).is_some_and(|(own, their)| {
-            own.crc != their.crc
-                && may_be_packed_differently(&own, &their)
-                && source
-                    .records()
-                    .is_some_and(|it| Some(it) == mirror.records())
-        });
-        let [theirs, ours] = [theirs, ours].map(|it| {
-            Some(BatchHeader {
-                leader_epoch: 0,
-                ..it?
-            })
-        });
-        let offsets = [theirs, ours]
-            .into_iter()
-            .flatten()
-            .map(|it| it.base_offset);
-        let Some(offset) = offsets.min() else { break };
+    let visit = |offset: Offset, likeness: Likeness| {
         comparison.batches += 1;
-        comparison.difference = (theirs != ours && !has_same_records)
-            .then(|| format!("the batches at offset {offset} differ"));
-    }
+        if likeness != Likeness::Equal {
+            comparison.difference = Some(format!("the batches at offset {offset} differ"));
+        }
+        comparison.difference.is_none()
+    };
+    pairs.walk(visit).await?;
     Ok(comparison)
 }
 
@@ -168,21 +193,20 @@ pub async fn compare_tails(
     let start = range
         .start
         .max(last.base_offset - batches * i64::from(last.record_count.max(1)));
-    let [source, own] =
-        [source, own].map(|it| Batches::new(it, start, 2 * TAIL_BYTES).headers(range.end));
-    let (theirs, ours) = tokio::try_join!(source, own)?;
-    let likeness_at = |offset: &Offset| match ours.get(offset).zip(theirs.get(offset)) {
-        Some((own, their)) => likeness(own, their, range.is_compacted),
-        None if range.is_compacted => Likeness::Compacted,
-        None => Likeness::Different,
+    let pairs = Pairs {
+        source: Batches::new(source, start, 2 * TAIL_BYTES),
+        own: Batches::new(own, start, 2 * TAIL_BYTES),
+        range,
     };
-    let differing = ours
-        .keys()
-        .chain(theirs.keys())
-        .filter(|it| likeness_at(it) == Likeness::Different)
-        .min();
-    let offset = differing.unwrap_or(&last.base_offset);
-    Ok(Some((*offset, likeness_at(offset))).filter(|(_, found)| *found != Likeness::Equal))
+    let mut found = (last.base_offset, Likeness::Compacted);
+    let visit = |offset: Offset, likeness: Likeness| {
+        if likeness == Likeness::Different || offset == last.base_offset {
+            found = (offset, likeness);
+        }
+        likeness != Likeness::Different
+    };
+    pairs.walk(visit).await?;
+    Ok((found.1 != Likeness::Equal).then_some(found))
 }
 
 /// The last records of the keys whose hashes have the remainder `part`.

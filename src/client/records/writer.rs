@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use super::decoder::{Decoder, Outcome, names_schema};
 use super::format::{RecordFormat, Style};
 use super::json::OutputRecord;
-use super::latest::Latest;
 use crate::share::Jobs;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::visible;
@@ -79,8 +78,12 @@ impl RecordWriter {
     }
 
     /// Writes the latest records, oldest first, and flushes `out`.
-    pub fn write_latest(&mut self, latest: Latest, out: &mut dyn Write) -> io::Result<()> {
-        for (partition, record) in latest.into_records() {
+    pub fn write_latest(
+        &mut self,
+        latest: Vec<(TopicPartition, Record)>,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
+        for (partition, record) in latest {
             self.add(&partition, &record)?;
             self.flush_from(WRITE_AT, out)?;
         }

@@ -61,10 +61,25 @@ impl Registry {
         take: &mut dyn FnMut(Stored),
     ) -> Result<()> {
         let query = format!("subjectPrefix=%3A*%3A&latestOnly={latest_only}&deleted={deleted}");
+        let mut first = None;
         for offset in (0..MOST_PAGES).map(|page| page * PAGE) {
             let target = format!("/schemas?{query}&offset={offset}&limit={PAGE}");
-            let page: Vec<Stored> = self.get(&target).await?;
-            // A registry without paging returns everything at once.
+            let page: Vec<Stored> = match self.get(&target).await {
+                Err(error) if error.is_unknown_path() && offset == 0 => {
+                    return self
+                        .each_version_by_subject(latest_only, deleted, take)
+                        .await;
+                }
+                page => page?,
+            };
+            // A registry without paging returns everything at once, and again for each further page.
+            let name = page.first().map(|it| (it.subject.clone(), it.version));
+            if offset > 0 && name == first {
+                return Ok(());
+            }
+            if offset == 0 {
+                first = name;
+            }
             let is_last = page.len() != PAGE;
             page.into_iter().for_each(&mut *take);
             if is_last {
@@ -72,6 +87,37 @@ impl Registry {
             }
         }
         Err(self.unexpected("its list of schemas does not end".into()))
+    }
+
+    /// For registries without `/schemas`.
+    async fn each_version_by_subject(
+        &self,
+        latest_only: bool,
+        deleted: bool,
+        take: &mut dyn FnMut(Stored),
+    ) -> Result<()> {
+        for subject in self.subjects(deleted).await? {
+            let live = self.versions_if_any(&subject, false).await?;
+            let mut numbers = self.versions_if_any(&subject, deleted).await?;
+            if latest_only {
+                numbers = Vec::from_iter(numbers.into_iter().max());
+            }
+            for number in numbers {
+                let mut stored = self.version(&subject, Version::Number(number)).await?;
+                stored.deleted = !live.contains(&number);
+                take(stored);
+            }
+        }
+        Ok(())
+    }
+
+    /// Karapace also lists the subjects that have only a compatibility level.
+    pub(super) async fn versions_if_any(&self, subject: &str, deleted: bool) -> Result<Vec<i32>> {
+        match self.versions(subject, deleted).await {
+            // Every registry has this call, so an unknown path comes from a proxy, and proves nothing.
+            Err(error) if error.is_not_found() && !error.is_unknown_path() => Ok(Vec::new()),
+            versions => versions,
+        }
     }
 
     pub async fn versions(&self, subject: &str, deleted: bool) -> Result<Vec<i32>> {

@@ -13,6 +13,8 @@ use super::calls::{config_path, encoded, if_shown, optional};
 use super::{Registered, Registry, RegistryError};
 
 const SUBJECTS_AT_ONCE: usize = 8;
+/// Most requests for ids that no version has.
+const PROBED_IDS: usize = 1000;
 /// The fields of a version that an import takes.
 const FIELDS: [&str; 7] = [
     "id",
@@ -51,11 +53,13 @@ pub struct Copied {
 
 impl Registry {
     pub async fn contents(&self) -> Result<Contents> {
+        let mut subjects = BTreeSet::from_iter(self.subjects(true).await?);
         // Some registries list other contexts only with this prefix, and some take it literally.
-        let mut subjects: BTreeSet<String> = self
-            .get("/subjects?deleted=true&subjectPrefix=%3A*%3A")
-            .await?;
-        subjects.extend(self.subjects(true).await?);
+        let of_contexts: Option<Vec<String>> = if_shown(
+            self.get("/subjects?deleted=true&subjectPrefix=%3A*%3A")
+                .await,
+        )?;
+        subjects.extend(of_contexts.into_iter().flatten());
         let mut all = Contents::default();
         all.configs.insert(None, self.get("/config").await?);
         let contexts: Option<Vec<String>> = if_shown(self.get("/contexts").await)?;
@@ -78,11 +82,45 @@ impl Registry {
         Ok(all)
     }
 
+    /// The ids that this registry serves, although none of the versions in its `contents` has them. Before 6.0,
+    /// Confluent's registry lists no soft-deleted versions, but records may still use their ids.
+    pub async fn unlisted_ids(&self, contents: &Contents) -> Result<Vec<i32>> {
+        let mut unlisted = Vec::new();
+        if !contents.soft_deleted.is_empty() {
+            return Ok(unlisted);
+        }
+        let listed: BTreeSet<i64> = contents
+            .versions
+            .keys()
+            .filter_map(|it| contents.id_of(it))
+            .collect();
+        let around = listed.iter().chain([&0]).flat_map(|id| [id - 1, id + 1]);
+        let mut candidates: BTreeSet<i64> = around.filter(|id| !listed.contains(id)).collect();
+        for _ in 0..PROBED_IDS {
+            let Some(id) = candidates.pop_last() else {
+                break;
+            };
+            let Ok(number @ 1..) = i32::try_from(id) else {
+                continue;
+            };
+            if listed.contains(&id) || unlisted.contains(&number) {
+                continue;
+            }
+            let found: Option<Value> = if_shown(self.get(&format!("/schemas/ids/{id}")).await)?;
+            if found.is_some() {
+                unlisted.push(number);
+                candidates.extend([id - 1, id + 1]);
+            }
+        }
+        unlisted.sort_unstable();
+        Ok(unlisted)
+    }
+
     async fn contents_of(&self, subject: &str) -> Result<Contents> {
         let mut contents = Contents::default();
         // In this order, a version that is registered in between does not look deleted.
-        let numbers = self.versions(subject, true).await?;
-        let live = optional(self.versions(subject, false).await)?.unwrap_or_default();
+        let numbers = self.versions_if_any(subject, true).await?;
+        let live = self.versions_if_any(subject, false).await?;
         for number in numbers {
             let mut fields: Object = self
                 .get(&format!(

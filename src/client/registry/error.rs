@@ -26,7 +26,19 @@ pub enum RegistryError {
 }
 
 impl RegistryError {
-    /// Whether the subject, version or schema does not exist.
+    /// Whether the server does not know the path. A registry adds two digits if a subject or a schema is missing.
+    pub(super) fn is_unknown_path(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused {
+                status: 404,
+                code: 404,
+                ..
+            }
+        )
+    }
+
+    /// Whether the subject, version or schema does not exist, or the registry has no such call.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { status: 404, .. })
     }

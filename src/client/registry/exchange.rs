@@ -125,8 +125,7 @@ fn refusal(url: String, status: StatusCode, body: &[u8]) -> RegistryError {
             url,
             why: format!("the server answered {line:?}"),
         },
-        // A registry adds two digits if a subject or a schema is missing.
-        (404, None | Some(404)) | (..=399, _) => RegistryError::NoRegistry {
+        (..=399, _) => RegistryError::NoRegistry {
             url,
             why: format!("the server answered {status}"),
         },

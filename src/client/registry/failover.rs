@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyper::Method;
+use serde_json::{Map, Value};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::error::RegistryError;
@@ -17,6 +19,8 @@ const SHARES: usize = 3;
 
 pub struct Registry {
     servers: Vec<Server>,
+    /// For each server, whether it has answered as only a registry does.
+    is_registry: Vec<AtomicBool>,
     /// For one call with its retries.
     timeout: Duration,
     /// The server that has answered last.
@@ -29,6 +33,7 @@ impl Registry {
     pub fn new(servers: Vec<Server>, timeout: Duration) -> Self {
         assert!(!servers.is_empty(), "a registry has an address");
         Self {
+            is_registry: servers.iter().map(|_| AtomicBool::new(false)).collect(),
             servers,
             timeout,
             preferred: AtomicUsize::new(0),
@@ -68,7 +73,7 @@ impl Registry {
         let mut errors = Vec::new();
         for index in (first..count).chain(0..first) {
             let server = &self.servers[index];
-            let answer = timeout_at(deadline.min(Instant::now() + share), exchange(server, call));
+            let answer = timeout_at(deadline.min(Instant::now() + share), self.ask(index, call));
             let answer = answer.await.unwrap_or_else(|_| {
                 Err(RegistryError::Unreachable {
                     url: server.url.to_string(),
@@ -89,6 +94,43 @@ impl Registry {
         let telling = errors.min_by_key(|it| (!is_temporary(it), is_silent(it)));
         Err(telling.expect("there is a server"))
     }
+
+    /// Not every registry has every call. So a path that a server does not know is absent if the server is a registry.
+    async fn ask(&self, index: usize, call: &Call<'_>) -> Result<Bytes, RegistryError> {
+        let (server, is_registry) = (&self.servers[index], &self.is_registry[index]);
+        let answer = exchange(server, call).await;
+        if is_registry.load(Relaxed) {
+            return answer;
+        }
+        match &answer {
+            Ok(body) if body.starts_with(b"[") || body.starts_with(b"{") => {
+                is_registry.store(true, Relaxed)
+            }
+            Err(error) if error.is_unknown_path() => {
+                if !has_global_level(server).await {
+                    return Err(RegistryError::NoRegistry {
+                        url: server.url.to_string(),
+                        why: "the server answered 404 Not Found".into(),
+                    });
+                }
+                is_registry.store(true, Relaxed);
+            }
+            _ => {}
+        }
+        answer
+    }
+}
+
+/// Every registry has this call, and its answer is short.
+async fn has_global_level(server: &Server) -> bool {
+    let call = Call {
+        method: Method::GET,
+        target: "/config",
+        body: Bytes::new(),
+    };
+    let body = exchange(server, &call).await.unwrap_or_default();
+    let config: Map<String, Value> = serde_json::from_slice(&body).unwrap_or_default();
+    config.contains_key("compatibilityLevel")
 }
 
 fn is_temporary(error: &RegistryError) -> bool {

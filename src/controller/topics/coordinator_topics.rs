@@ -14,6 +14,7 @@ use klamm_base::coordinator_topics::content;
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPACT: &str = "compact";
+const SCHEMAS: &str = "the content of the schema registry";
 
 /// # Errors
 /// INVALID_PARTITIONS
@@ -26,12 +27,14 @@ pub(crate) fn check_new_partitions(name: &str, http: &HttpConfig) -> Result<(), 
     )
 }
 
+/// `with_schemas` is the registry's topic, unless it is known to have no schemas.
+///
 /// # Errors
 /// INVALID_TOPIC_EXCEPTION
-pub fn check_deletion(name: &str) -> Result<(), ApiError> {
+pub fn check_deletion(name: &str, with_schemas: Option<&str>) -> Result<(), ApiError> {
     refuse(
         name,
-        content(name),
+        content(name).or((with_schemas == Some(name)).then_some(SCHEMAS)),
         ErrorCode::InvalidTopicException,
         "to delete it all the same, use `klamm topic delete --force`",
     )
@@ -78,7 +81,7 @@ pub(crate) fn complete(name: &str, configs: &mut Overrides) -> Result<(), ApiErr
 
 fn content_with_schemas(name: &str, http: &HttpConfig) -> Option<&'static str> {
     let has_schemas = http.has_registry && name == http.registry_topic;
-    content(name).or(has_schemas.then_some("the content of the schema registry"))
+    content(name).or(has_schemas.then_some(SCHEMAS))
 }
 
 fn refuse(

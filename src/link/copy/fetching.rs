@@ -10,6 +10,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use super::cursor::{Answer, Circumstances, Step};
+use super::expected::Expected;
 use super::session::{Member, Session};
 use super::trouble::Stop;
 use super::{Copier, Key, Led, LedLog};
@@ -18,6 +19,7 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, Offset, TimestampMs};
 use klamm_base::tasks::workers::step_aside;
 use klamm_base::time::{Mono, millis};
+use klamm_client::link::batches::{PATIENT_WAIT, no_records_from};
 use klamm_network::connection::{Address, ClientError, Connection, kafka_name};
 use klamm_protocol::record::batches::batches;
 use klamm_protocol::record::legacy;
@@ -27,7 +29,8 @@ use klamm_replica::partition::MirrorError;
 pub(crate) const OLDEST_FETCH: i16 = 9;
 /// Later versions add only what followers need.
 const NEWEST_FETCH: i16 = 16;
-const LONGEST_POLL: Duration = Duration::from_millis(500);
+/// While the mirrors have all records. A partition that joins the session waits for the end of a fetch.
+const IDLE_POLL: Duration = Duration::from_millis(500);
 /// How often a partition that waits for its followers is looked at.
 const HELD_POLL: Duration = Duration::from_millis(5);
 /// Records in tiered storage take time.
@@ -47,6 +50,8 @@ pub(super) struct SourceBroker {
     session: Session<Key>,
     /// Partitions that wait for their followers.
     held: HashMap<Key, Member<Key>>,
+    /// Of the partitions in the session.
+    expected: Expected<Key>,
     /// When the request that is under way was sent, or was last found slow.
     busy_since: Option<Mono>,
     /// When the last response arrived.
@@ -81,6 +86,16 @@ impl Copier {
 
     pub(super) fn throttled_since(&self, led: &Led) -> Option<Mono> {
         self.brokers.get(&led.source?)?.throttled_since
+    }
+
+    /// The problem of a partition whose fetches stay empty although the source ends later.
+    pub(super) fn overdue(&self, key: Key) -> Option<String> {
+        let led = self.led.get(&key)?;
+        if !self.brokers.get(&led.source?)?.expected.is_overdue(&key) {
+            return None;
+        }
+        let cursor = &led.log.as_ref()?.cursor;
+        Some(no_records_from(cursor.fetch_offset(), cursor.source_end?))
     }
 
     /// For an end of the source from ListOffsets.
@@ -145,6 +160,7 @@ impl Copier {
                 connection: None,
                 session: Session::new(),
                 held: HashMap::new(),
+                expected: Expected::new(),
                 busy_since: None,
                 heard_at: None,
                 throttled_since: None,
@@ -163,6 +179,7 @@ impl Copier {
         let Some(broker) = led.source.take().and_then(|id| self.brokers.get_mut(&id)) else {
             return;
         };
+        broker.expected.remove(&key);
         let was_fetched =
             broker.held.remove(&key).is_none() && broker.session.remove(&led.name).is_some();
         if let Some(log) = &mut led.log {
@@ -254,10 +271,12 @@ impl Copier {
         let (request, version) = broker
             .session
             .request(newest.unwrap_or(0).max(OLDEST_FETCH));
-        let poll = if broker.held.is_empty() {
-            LONGEST_POLL
-        } else {
+        let poll = if !broker.held.is_empty() {
             HELD_POLL
+        } else if broker.expected.is_empty() {
+            IDLE_POLL
+        } else {
+            PATIENT_WAIT
         };
         let bytes = self
             .pace
@@ -279,7 +298,7 @@ impl Copier {
             let throttled = millis(fetched.as_ref().map_or(0, |it| it.throttle_time_ms));
             copier.fetch_delays.insert(id, took + throttled);
             if let Some((_, response)) = copier.finish(id, key, fetched) {
-                copier.take_response(id, response, now, asked_ms);
+                copier.take_response(id, response, bytes, now, asked_ms);
             }
         });
     }
@@ -312,6 +331,7 @@ impl Copier {
         &mut self,
         id: BrokerId,
         response: FetchResponse,
+        max_bytes: usize,
         asked_at: Mono,
         asked_ms: TimestampMs,
     ) {
@@ -335,14 +355,16 @@ impl Copier {
             .iter()
             .filter_map(|(_, row)| row.records.as_ref())
             .map(|it| it.len());
-        self.pace.count(bytes.sum(), asked_at);
+        let (bytes, now) = (bytes.sum(), self.links.broker.clock.mono());
+        broker.expected.count_response(bytes, max_bytes, now);
+        self.pace.count(bytes, asked_at);
         for (key, row) in rows {
             let log = self.led.get_mut(&key).and_then(|led| led.log.as_mut());
             if let Some((log, heard)) = log.zip(heard_before) {
                 log.cursor.heard(heard);
             }
             match row.error_code.err() {
-                None => self.take_row(id, key, row, asked_ms, now_ms),
+                None => self.take_row(id, key, row, asked_ms, (now, now_ms)),
                 Some(ErrorCode::OffsetOutOfRange) => {
                     self.leave_session(key);
                     self.lookups.list_offsets(key);
@@ -362,7 +384,7 @@ impl Copier {
         key: Key,
         row: PartitionData,
         asked_ms: TimestampMs,
-        now_ms: TimestampMs,
+        (now, now_ms): (Mono, TimestampMs),
     ) {
         let led = self
             .led
@@ -385,8 +407,11 @@ impl Copier {
                 || (1..=led.earlier_stop.diverged_at).contains(&log.cursor.end),
             missed_tombstones: led.earlier_stop.missed_tombstones,
         };
-        let mut is_open = true;
-        let mut step = log.judge(row, circumstances);
+        let (mut is_open, end_before) = (true, log.cursor.end);
+        let mut step = match log.judge(row, circumstances) {
+            Ok(step) => step,
+            Err(error) => return self.reload(key, format!("its log cannot be read: {error}")),
+        };
         let mut skipped = None;
         if let Ok(Step::SkipTo(start)) = step
             && let Some(filling) = log.fill_gap(start, now_ms)
@@ -439,6 +464,13 @@ impl Copier {
         log.cursor.heard(asked_ms);
         let broker = self.brokers.get_mut(&id).expect("the caller has found it");
         broker.session.move_to(&led.name, log.cursor.fetch_offset());
+        let is_expected = is_open && log.cursor.expects_records();
+        if !is_expected || log.cursor.end > end_before {
+            broker.expected.remove(&key);
+        }
+        if is_expected {
+            broker.expected.add(key, now);
+        }
         if !is_open {
             broker
                 .held
@@ -466,20 +498,36 @@ impl Copier {
 }
 
 impl LedLog {
-    fn judge(&mut self, row: PartitionData, circumstances: Circumstances) -> Result<Step, Stop> {
+    /// The outer error is about the mirror's own log.
+    fn judge(
+        &mut self,
+        row: PartitionData,
+        circumstances: Circumstances,
+    ) -> Result<Result<Step, Stop>, MirrorError> {
         let mut records = row.records.unwrap_or_default();
         if legacy::has_messages(&records) {
-            records = step_aside(|| legacy::convert(&records)).map_err(|error| Stop::Invalid {
-                offset: self.cursor.fetch_offset(),
-                reason: error.to_string(),
-            })?;
+            records = match step_aside(|| legacy::convert(&records)) {
+                Ok(converted) => converted,
+                Err(error) => {
+                    let (offset, reason) = (self.cursor.fetch_offset(), error.to_string());
+                    return Ok(Err(Stop::Invalid { offset, reason }));
+                }
+            };
         }
-        let answer = Answer {
+        let mut answer = Answer {
             records,
             high_watermark: row.high_watermark,
             log_start: row.log_start_offset,
+            own_last: None,
         };
-        self.cursor.judge(&answer, circumstances)
+        if !self.cursor.needs_last_batch(&answer.records) {
+            return Ok(self.cursor.judge(&answer, circumstances));
+        }
+        // This reads the disk, and decompresses two batches.
+        step_aside(|| {
+            answer.own_last = self.partition.last_mirrored()?.1;
+            Ok(self.cursor.judge(&answer, circumstances))
+        })
     }
 
     /// A log that begins again would lose the records whose [deletion waits](super::deletions).

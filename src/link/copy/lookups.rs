@@ -24,6 +24,7 @@ use klamm_client::cluster::Topics;
 use klamm_client::offsets::{IsolationLevel, OffsetSpec};
 use klamm_network::connection::{ClientError, kafka_name};
 use klamm_protocol::links::SOURCE_START;
+use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::repair::tag_offset;
 use klamm_replica::partition::MirrorError;
 
@@ -329,7 +330,7 @@ fn load(broker: &Broker, topic: TopicId, number: i32) -> Result<LedLog, MirrorEr
         led_since: offsets.led_since,
         start: offsets.log_start,
         next_start: None,
-        cursor: Cursor::new(offsets.log_end, last),
+        cursor: Cursor::new(offsets.log_end, last.and_then(|it| BatchHeader::parse(&it))),
         window: Window::default(),
     })
 }

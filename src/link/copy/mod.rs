@@ -12,6 +12,7 @@
 
 mod cursor;
 mod deletions;
+mod expected;
 mod fetching;
 mod lookups;
 mod pace;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 
-use super::{Copier, Led};
+use super::{Copier, Key, Led};
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::time::Mono;
 use klamm_client::offsets::{IsolationLevel, OffsetSpec};
@@ -124,29 +124,36 @@ impl Copier {
                 .is_some_and(|since| now.since(since) > STARVED)
     }
 
+    /// Why a partition gets no records, although its fetches succeed.
+    fn withheld(&self, key: Key, led: &Led, now: Mono) -> Option<String> {
+        if self.is_starved(led, now) {
+            return Some(THROTTLED.into());
+        }
+        self.overdue(key)
+    }
+
     pub(super) fn report(&self) -> CopyReport {
         let (now, now_ms) = (
             self.links.broker.clock.mono(),
             self.links.broker.record_time(),
         );
         let id = |led: &Led| (led.topic_id, led.name.partition);
-        let waiting = self
-            .led
-            .values()
-            .filter(|led| led.trouble.is_lasting(now) || self.is_starved(led, now));
+        let waiting = self.led.iter().filter(|(key, led)| {
+            led.trouble.is_lasting(now) || self.withheld(**key, led, now).is_some()
+        });
         CopyReport {
             partitions: self
                 .led
-                .values()
-                .map(|led| (id(led), self.progress(led, now, now_ms)))
+                .iter()
+                .map(|(key, led)| (id(led), self.progress(*key, led, now, now_ms)))
                 .collect(),
-            waiting: waiting.map(id).collect(),
+            waiting: waiting.map(|(_, led)| id(led)).collect(),
             copied_bytes: self.copied_bytes,
             seconds_left: self.forecast.seconds_left(),
         }
     }
 
-    fn progress(&self, led: &Led, now: Mono, now_ms: TimestampMs) -> PartitionProgress {
+    fn progress(&self, key: Key, led: &Led, now: Mono, now_ms: TimestampMs) -> PartitionProgress {
         let cursor = led.log.as_ref().map(|log| &log.cursor);
         let heard = self
             .heard_at(led)
@@ -167,10 +174,7 @@ impl Copier {
             },
             is_compared: cursor.is_some_and(|it| it.is_compared()),
             is_stopped: led.trouble.is_stopped(now),
-            problem: led
-                .trouble
-                .text()
-                .or_else(|| self.is_starved(led, now).then(|| THROTTLED.into())),
+            problem: led.trouble.text().or_else(|| self.withheld(key, led, now)),
             forwarded_to: self
                 .running
                 .forwarded

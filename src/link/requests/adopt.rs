@@ -15,7 +15,8 @@ use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_base::metadata::MetadataImage;
 use klamm_client::Client;
 use klamm_client::bounds::{Bounds, bounds};
-use klamm_client::link::batches::{Likeness, PartitionReader};
+use klamm_client::link::batches::PartitionReader;
+use klamm_client::link::likeness::Likeness;
 use klamm_client::link::verify::{Range, compare_tails};
 use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel::{ReadCommitted, ReadUncommitted};
@@ -27,10 +28,8 @@ const PARTITIONS_AT_ONCE: usize = 32;
 /// A partition in both clusters.
 struct Pair<'a> {
     own: PartitionReader<'a>,
-    own_bounds: Bounds,
-    stable_end: Offset,
     source: PartitionReader<'a>,
-    source_bounds: Bounds,
+    offsets: Offsets,
     is_compacted: bool,
     /// The source may delete older records at any moment.
     expired_to_ms: TimestampMs,
@@ -157,10 +156,12 @@ impl Links {
         for some in partitions.chunks(PARTITIONS_AT_ONCE) {
             let pairs = some.iter().map(|partition| Pair {
                 own: PartitionReader::new(&self.own, &own, partition.partition),
-                own_bounds: ours[partition],
-                stable_end: stable[partition].latest,
                 source: PartitionReader::new(source, original, partition.partition),
-                source_bounds: theirs[partition],
+                offsets: Offsets {
+                    own: ours[partition],
+                    stable_end: stable[partition].latest,
+                    source: theirs[partition],
+                },
                 is_compacted: config.cleanup_compact,
                 expired_to_ms,
             });
@@ -206,45 +207,69 @@ async fn cycles(source: &Client, image: &MetadataImage, originals: &[&Topic]) ->
     notes
 }
 
-impl Pair<'_> {
-    /// As the end of a sentence about the partition.
-    async fn obstacle(mut self) -> Result<Option<String>, ClientError> {
-        let Bounds {
-            earliest: start,
-            latest: end,
-        } = self.own_bounds;
-        let theirs = self.source_bounds;
+/// The offsets of a partition in both clusters.
+#[derive(Clone, Copy)]
+struct Offsets {
+    own: Bounds,
+    stable_end: Offset,
+    source: Bounds,
+}
+
+impl Offsets {
+    /// The last offset that the source has before the first one here.
+    fn last_lacking(&self) -> Option<Offset> {
+        let Self { own, source, .. } = self;
+        (source.earliest < own.earliest && own.latest <= source.latest).then(|| own.earliest - 1)
+    }
+
+    /// The offsets whose records must be equal, or an obstacle. `has_expired` is about [`Self::last_lacking`].
+    fn to_compare(self, has_expired: bool) -> Result<Option<(Offset, Offset)>, String> {
+        let (start, end, theirs) = (self.own.earliest, self.own.latest, self.source);
         if end > theirs.latest {
-            return Ok(Some(format!(
+            return Err(format!(
                 "has the offsets {} to {}, which the source lacks",
                 theirs.latest,
                 end - 1
-            )));
+            ));
         }
         if self.stable_end < end {
-            return Ok(Some(format!(
+            return Err(format!(
                 "has an open transaction since offset {}",
                 self.stable_end
-            )));
+            ));
         }
-        if start > theirs.earliest && !self.has_expired(start - 1).await? {
-            return Ok(Some(format!(
-                "lacks the offsets {} to {}, which the source still has",
-                theirs.earliest,
-                start - 1
-            )));
+        if let Some(last) = self.last_lacking().filter(|_| !has_expired) {
+            return Err(format!(
+                "lacks the offsets {} to {last}, which the source still has",
+                theirs.earliest
+            ));
         }
         if end <= start {
             return Ok(None);
         }
         // The link would delete these records, and nothing proves that the source ever had them.
         if end <= theirs.earliest {
-            return Ok(Some(
+            return Err(
                 "cannot be compared, because the source has deleted all its offsets".into(),
-            ));
+            );
         }
+        Ok(Some((start.max(theirs.earliest), end)))
+    }
+}
+
+impl Pair<'_> {
+    /// As the end of a sentence about the partition.
+    async fn obstacle(mut self) -> Result<Option<String>, ClientError> {
+        let has_expired = match self.offsets.last_lacking() {
+            Some(offset) => self.has_expired(offset).await?,
+            None => false,
+        };
+        let (start, end) = match self.offsets.to_compare(has_expired) {
+            Ok(Some(offsets)) => offsets,
+            other => return Ok(other.err()),
+        };
         let range = Range {
-            start: start.max(theirs.earliest),
+            start,
             end,
             is_compacted: self.is_compacted,
         };
@@ -263,5 +288,58 @@ impl Pair<'_> {
     async fn has_expired(&mut self, offset: Offset) -> Result<bool, ClientError> {
         let batch = self.source.batch_at(offset).await?;
         Ok(batch.is_some_and(|it| (0..self.expired_to_ms).contains(&it.max_timestamp)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn offsets(own: (Offset, Offset), source: (Offset, Offset)) -> Offsets {
+        let bounds = |(earliest, latest)| Bounds { earliest, latest };
+        Offsets {
+            own: bounds(own),
+            stable_end: own.1,
+            source: bounds(source),
+        }
+    }
+
+    #[test]
+    fn offsets_that_both_sides_have_are_compared() {
+        for (own, source, expected) in [
+            ((0, 10), (0, 10), Some((0, 10))),
+            ((0, 10), (9, 50), Some((9, 10))),
+            ((0, 0), (20, 50), None),
+        ] {
+            assert_eq!(offsets(own, source).to_compare(false), Ok(expected));
+        }
+    }
+
+    #[test]
+    fn partition_that_may_be_no_beginning_of_the_source_is_not_adopted() {
+        let open = Offsets {
+            stable_end: 7,
+            ..offsets((0, 10), (0, 10))
+        };
+        for (offsets, why) in [
+            (
+                offsets((0, 11), (0, 10)),
+                "10 to 10, which the source lacks",
+            ),
+            (offsets((12, 12), (0, 10)), "which the source lacks"),
+            (offsets((0, 10), (10, 50)), "cannot be compared"),
+            (open, "open transaction since offset 7"),
+        ] {
+            let obstacle = offsets.to_compare(true).unwrap_err();
+            assert!(obstacle.contains(why), "{obstacle}");
+        }
+    }
+
+    #[test]
+    fn only_expired_records_of_the_source_may_be_lacking() {
+        let offsets = offsets((5, 10), (2, 10));
+        assert_eq!(offsets.last_lacking(), Some(4));
+        assert_eq!(offsets.to_compare(true), Ok(Some((5, 10))));
+        assert!(offsets.to_compare(false).unwrap_err().contains("2 to 4"));
     }
 }

@@ -1,6 +1,5 @@
 //! What a link checks before it copies: the source's addresses and version, its rights, names and space.
 
-use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use futures_util::future::join_all;
@@ -13,10 +12,9 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::{self, DescribeConfigs, Read, Write};
 use klamm_base::metadata::links::{Link, MirrorState};
 use klamm_client::cluster::Topics;
-use klamm_client::link::inventory::{Inventory, all_dirs};
+use klamm_client::link::inventory::Inventory;
 use klamm_client::link::selection::Selection;
 use klamm_client::metadata::Topic;
-use klamm_client::words::size;
 use klamm_client::{Client, ClusterMetadata};
 use klamm_controller::find_link;
 use klamm_network::connection::ClientError;
@@ -62,7 +60,7 @@ impl Links {
                 Some(Some(mirror)) if *mirror.link == **name => {}
                 // A problem that the link had before must not keep it from a new login.
                 _ if was_selected(&topic.name) => continue,
-                None => plan.topics.push(affected(&inventory, topic)),
+                None => plan.topics.push(affected(topic)),
                 Some(_)
                     if before.is_none()
                         && request.adopts
@@ -96,7 +94,8 @@ impl Links {
             .await
             .map_err(|why| format!("Cannot compare the topics: {why}."))?;
         Rejection::unless_empty(reasons, cannot_copy(name))?;
-        self.complete(image, name, &inventory, &mut plan).await?;
+        self.complete(&source, image, name, &inventory, &mut plan)
+            .await?;
         if inventory.topics().next().is_none() {
             plan.notes.push(Note::warning(
                 "No topic of the source matches yet, or the link may describe none.",
@@ -169,13 +168,15 @@ impl Links {
             ..Plan::default()
         };
         plan.changes.iter_mut().for_each(|it| it.is_recopied = true);
-        self.complete(image, name, &inventory, &mut plan).await?;
+        self.complete(&source, image, name, &inventory, &mut plan)
+            .await?;
         Ok(plan)
     }
 
     /// Checks the groups of existing topics, and the free space.
     async fn complete(
         &self,
+        source: &Client,
         image: &MetadataImage,
         link: &str,
         inventory: &Inventory,
@@ -189,23 +190,9 @@ impl Links {
             .extend(plan.changes.iter().map(|change| AffectedTopic {
                 is_adopted: !change.is_recopied,
                 is_recopied: change.is_recopied,
-                ..affected(inventory, &inventory.metadata.topics[&change.name])
+                ..affected(&inventory.metadata.topics[&change.name])
             }));
-        let sizes = plan
-            .topics
-            .iter()
-            .filter(|it| !it.is_adopted)
-            .map(|it| it.bytes.max(0));
-        let needed = sizes.fold(0, i64::saturating_add);
-        match self.room(image).await {
-            Some(room) if needed > room => reasons.push(Note::warning(format!(
-                "The topics have {}, and this cluster has room for {} with the replicas of a new topic. Add disks, or leave out topics.",
-                size(needed),
-                size(room)
-            ))),
-            Some(_) => {}
-            None => plan.notes.push(Note::warning("The free space was not checked, because a node does not answer.")),
-        }
+        reasons.extend(self.check_space(source, image, inventory, plan).await);
         Rejection::unless_empty(reasons, cannot_copy(link))
     }
 
@@ -240,22 +227,6 @@ impl Links {
             "Node {} cannot use the source: {why}. Its login and TLS belong in --client-config.",
             self.broker.id
         )
-    }
-
-    /// The bytes of one replica that fit into the free space of this cluster.
-    async fn room(&self, image: &MetadataImage) -> Option<i64> {
-        let nodes = image
-            .staying_brokers()
-            .filter(|it| it.is_active())
-            .map(|it| it.id);
-        let dirs = all_dirs(&self.own, nodes).await?;
-        // Directories of one node can share a disk.
-        let disks: BTreeMap<_, i64> = dirs
-            .iter()
-            .filter_map(|it| Some(((it.broker, it.total_bytes), it.usable_bytes?)))
-            .collect();
-        let replicas = self.broker.config().log.default_replication_factor.max(1);
-        Some(disks.into_values().fold(0, i64::saturating_add) / i64::from(replicas))
     }
 }
 
@@ -349,14 +320,12 @@ fn name_is_taken(image: &MetadataImage, topic: &str) -> Note {
     Note::warning(text).topic(topic)
 }
 
-fn affected(inventory: &Inventory, topic: &Topic) -> AffectedTopic {
+/// With an unknown size.
+fn affected(topic: &Topic) -> AffectedTopic {
     AffectedTopic {
         name: topic.name.clone(),
         partitions: topic.partitions.len() as i32,
-        bytes: inventory
-            .sizes
-            .as_ref()
-            .map_or(-1, |it| it.get(&topic.name).copied().unwrap_or(0)),
+        bytes: -1,
         ..AffectedTopic::default()
     }
 }

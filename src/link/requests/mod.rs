@@ -6,6 +6,7 @@ mod check;
 mod groups;
 mod promotion;
 mod settings;
+mod space;
 
 use std::sync::Arc;
 use std::time::Duration;

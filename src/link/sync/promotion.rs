@@ -35,6 +35,31 @@ pub(super) struct Quiet {
     written: Vec<String>,
 }
 
+impl Quiet {
+    /// Any change of the candidates starts the time again.
+    fn after(before: Option<Self>, candidates: &Candidates, now: Mono) -> Self {
+        match before {
+            Some(before) if before.candidates == *candidates => before,
+            before => {
+                let earlier = |id| before.as_ref()?.candidates.get(id);
+                let moved = candidates
+                    .iter()
+                    .filter(|(id, it)| earlier(*id).is_some_and(|earlier| earlier.ends != it.ends));
+                Self {
+                    since: now,
+                    candidates: candidates.clone(),
+                    written: moved.map(|(_, it)| it.name.clone()).collect(),
+                }
+            }
+        }
+    }
+
+    fn is_long_enough(&self, now: Mono) -> bool {
+        let needed_ms = self.candidates.values().map(|it| it.quiet_ms.max(0)).max();
+        needed_ms.is_some_and(|ms| now.since(self.since) >= Duration::from_millis(ms as u64))
+    }
+}
+
 impl Synchronizer {
     pub(super) async fn promote(&mut self) -> Result<(), RoundError> {
         let (candidates, metadata) = self.candidates().await?;
@@ -161,25 +186,9 @@ impl Synchronizer {
 
     /// Whether the ends have not moved for the time that the promotion asks for.
     fn is_quiet(&mut self, candidates: &Candidates) -> bool {
-        let (now, before) = (self.now(), self.quiet.take());
-        let quiet = match before {
-            Some(before) if before.candidates == *candidates => before,
-            before => {
-                let earlier = |id| before.as_ref()?.candidates.get(id);
-                let moved = candidates
-                    .iter()
-                    .filter(|(id, it)| earlier(*id).is_some_and(|earlier| earlier.ends != it.ends));
-                let written = moved.map(|(_, it)| it.name.clone()).collect();
-                Quiet {
-                    since: now,
-                    candidates: candidates.clone(),
-                    written,
-                }
-            }
-        };
-        let needed_ms = candidates.values().map(|it| it.quiet_ms.max(0)).max();
-        let is_quiet =
-            needed_ms.is_some_and(|ms| now.since(quiet.since) >= Duration::from_millis(ms as u64));
+        let now = self.now();
+        let quiet = Quiet::after(self.quiet.take(), candidates, now);
+        let is_quiet = quiet.is_long_enough(now);
         if !is_quiet {
             let notes = quiet.written.iter().map(|topic| {
                 Note::new(
@@ -266,4 +275,89 @@ pub(crate) fn obstacles_of(
         Some(obstacle(format!("Partition {name}-{number} {why}.")))
     });
     unequal.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use klamm_protocol::links::PartitionProgress;
+
+    fn candidates(end: Offset) -> Candidates {
+        let candidate = Candidate {
+            name: "t".into(),
+            since_ms: 1,
+            quiet_ms: 1000,
+            ends: vec![Some(end)],
+        };
+        [(TopicId::nil(), candidate)].into()
+    }
+
+    /// One partition with the offsets 3 to 9.
+    fn mirror(change: impl FnOnce(&mut PartitionProgress)) -> DescribedMirror {
+        let mut progress = PartitionProgress {
+            start: 3,
+            end: 10,
+            stable_end: 10,
+            is_compared: true,
+            ..PartitionProgress::default()
+        };
+        change(&mut progress);
+        DescribedMirror {
+            partition_count: 1,
+            partitions: vec![progress],
+            ..DescribedMirror::default()
+        }
+    }
+
+    #[test]
+    fn record_at_the_source_starts_the_quiet_time_again() {
+        let at = Mono::from_millis;
+        let first = Quiet::after(None, &candidates(10), at(0));
+        let same = Quiet::after(Some(first), &candidates(10), at(999));
+        assert!(!same.is_long_enough(at(999)) && same.is_long_enough(at(1000)));
+        assert!(same.written.is_empty());
+        let moved = Quiet::after(Some(same), &candidates(11), at(1000));
+        assert!(!moved.is_long_enough(at(1999)) && moved.is_long_enough(at(2000)));
+        assert_eq!(moved.written, ["t"]);
+        assert!(!Quiet::after(None, &Candidates::new(), at(0)).is_long_enough(at(9000)));
+    }
+
+    #[test]
+    fn only_a_compared_mirror_with_the_same_end_is_promoted() {
+        assert!(obstacles_of("t", Some(&mirror(|_| ())), &[Some(10)]).is_empty());
+        let waits = |it: &mut PartitionProgress| it.problem = Some("a gap".into());
+        for (mirror, ends, why) in [
+            (mirror(|_| ()), &[Some(12)][..], "lacks 2 offsets"),
+            (mirror(|_| ()), &[Some(9)], "may differ"),
+            (mirror(|_| ()), &[None], "no leader at the source"),
+            (mirror(|_| ()), &[], "is gone"),
+            (mirror(|_| ()), &[Some(10), Some(0)], "other partitions"),
+            (mirror(waits), &[Some(11)], "t-0 is not copied now: a gap"),
+            (
+                mirror(|it| it.is_compared = false),
+                &[Some(10)],
+                "not confirmed",
+            ),
+            (mirror(|it| it.is_stopped = true), &[Some(10)], "may differ"),
+            (
+                mirror(|it| it.stable_end = 8),
+                &[Some(10)],
+                "since offset 8",
+            ),
+            (mirror(|it| it.partition = 1), &[Some(10)], "no leader here"),
+        ] {
+            let obstacles = obstacles_of("t", Some(&mirror), ends);
+            assert!(
+                obstacles.len() == 1 && obstacles[0].text.contains(why),
+                "{why}: {obstacles:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn promotion_deletes_only_what_the_source_is_known_to_have_deleted() {
+        for (start, expected) in [(Some(5), 5), (Some(3), 0), (Some(1), 0), (None, 0)] {
+            assert_eq!(later_starts(Some(&mirror(|_| ())), vec![start]), [expected]);
+        }
+    }
 }

@@ -110,12 +110,14 @@ fn judge(
                         .map(|it| it.source_end)
                         .filter(|end| *end >= 0),
                 });
+                let problem = mirror.and_then(|it| it.progress(*number)?.problem.as_ref());
+                let waits = problem.map(|why| format!(" The partition waits: {why}."));
                 let cause = if theirs.is_share && stored.is_some_and(|it| it.0 > source_offset.0) {
                     " A share group follows only forwards. Delete it here, and it follows again."
                 } else if end.is_some_and(|end| end < source_offset.0) {
                     " That is after the last record that the link has seen."
                 } else {
-                    ""
+                    waits.as_deref().unwrap_or_default()
                 };
                 let text = format!(
                     "Its offset in {topic}-{number} is {} at the source, and {here} here.{cause}",

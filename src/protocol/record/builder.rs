@@ -188,9 +188,9 @@ impl BatchBuilder {
 /// A batch without records that takes `count` offsets. Compaction leaves such batches, too.
 pub fn filler(base_offset: Offset, count: i32) -> Bytes {
     assert!(count > 0, "a batch has at least one offset");
-    let mut header = BatchHeader {
+    let header = BatchHeader {
         base_offset,
-        batch_length: (HEADER_LEN - LOG_OVERHEAD) as i32,
+        batch_length: 0,
         leader_epoch: 0,
         magic: MAGIC_V2,
         crc: 0,
@@ -203,8 +203,15 @@ pub fn filler(base_offset: Offset, count: i32) -> Bytes {
         base_sequence: NO_SEQUENCE,
         record_count: 0,
     };
-    header.crc = checksum_of(&header, &[]);
-    Bytes::copy_from_slice(&header.encode())
+    sealed(header, &[])
+}
+
+/// A batch with this body, and with the length and the checksum that fit it.
+pub fn sealed(mut header: BatchHeader, body: &[u8]) -> Bytes {
+    let length = HEADER_LEN - LOG_OVERHEAD + body.len();
+    header.batch_length = i32::try_from(length).expect("callers limit the size of a batch");
+    header.crc = checksum_of(&header, body);
+    [&header.encode(), body].concat().into()
 }
 
 /// The CRC-32C of a batch whose header and body are separate.

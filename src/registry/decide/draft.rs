@@ -1,5 +1,7 @@
 //! A schema that a client has sent: its canonical form, and the version that has it already.
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::find::{self, LATEST};
@@ -99,7 +101,7 @@ impl Draft {
         check_size(&definition)?;
         Ok(Self {
             confluent_text: confluent_text.filter(|text| *text != definition.text),
-            is_exact: is_normalized && definition.format == Format::Protobuf,
+            is_exact: is_normalized,
             definition,
             schema,
         })
@@ -134,9 +136,13 @@ impl Draft {
     ) -> Option<&'a Arc<Version>> {
         let (own, text) = (&self.definition, digest(&self.definition.text));
         let is_same = |it: &Version| it.definition() == own;
+        let is_comparable = |it: &Version| {
+            let other = it.definition();
+            own.format == other.format && own.rules == other.rules && self.has_metadata_of(it)
+        };
         let is_equivalent = |it: &Version| {
             let other = it.definition();
-            if own.format != other.format || own.rules != other.rules || !self.has_metadata_of(it) {
+            if !is_comparable(it) {
                 return false;
             }
             let has_same_references = own.references == other.references;
@@ -152,8 +158,20 @@ impl Draft {
                     false => it.resolved == Some(text),
                 })
         };
+        // Karapace sorts the members of JSON, so its text no longer shows the order in which a producer sends them.
+        let unordered = LazyCell::new(|| self.schema.unordered().as_deref().map(digest));
+        let is_reordered = |it: &Version| {
+            let [ours, theirs] =
+                [own, it.definition()].map(|it| BTreeSet::from_iter(&it.references));
+            !it.is_exact
+                && is_comparable(it)
+                && ours == theirs
+                && unordered.is_some()
+                && spellings(scene, it).is_some_and(|it| it.unordered == *unordered)
+        };
         let same = candidates.iter().find(|it| is_same(it));
         same.or_else(|| candidates.iter().find(|it| is_equivalent(it)))
+            .or_else(|| candidates.iter().find(|it| is_reordered(it)))
             .copied()
     }
 
@@ -186,8 +204,22 @@ fn spellings<'a>(scene: &Scene, version: &'a Version) -> Option<&'a Spellings> {
     let (schema, definition) = (scene.parse_stored(version).ok()?, version.definition());
     let can_resolve = definition.format == Format::Avro && !definition.references.is_empty();
     let resolved = can_resolve.then(|| schema.formatted("resolved")).flatten();
+    let canonical = schema.canonical();
+    let sorted = schema.sorted().and_then(|text| {
+        let bare = Definition {
+            text: text.into(),
+            metadata: None,
+            rules: None,
+            ..definition.clone()
+        };
+        scene.parse(&version.subject, &Content::new(bare)).ok()
+    });
+    let unordered = sorted
+        .filter(|it| it.canonical() == canonical)
+        .and_then(|it| it.unordered());
     Some(known.get_or_init(|| Spellings {
-        canonical: digest(&schema.canonical()),
+        canonical: digest(&canonical),
+        unordered: unordered.as_deref().map(digest),
         resolved: resolved.as_deref().map(digest),
     }))
 }

@@ -45,6 +45,8 @@ pub struct Content {
 #[derive(Debug)]
 pub struct Spellings {
     pub canonical: Uuid,
+    /// [`klamm_schema::Schema::unordered`], if the members of its JSON are sorted, as Karapace stores them.
+    pub unordered: Option<Uuid>,
     /// With the referenced types written out, as Avro's deserializers look it up.
     pub resolved: Option<Uuid>,
 }
@@ -57,7 +59,8 @@ pub struct Version {
     pub content: Arc<Content>,
     /// Soft-deleted.
     pub is_deleted: bool,
-    /// Whether klamm has normalized its Protobuf text. Confluent's registry can lose values when it does.
+    /// Whether klamm has normalized its text. Confluent's registry can lose values when it does, and Karapace sorts
+    /// JSON although no client has asked for it.
     pub is_exact: bool,
     /// Of its record.
     pub timestamp: TimestampMs,
@@ -101,6 +104,18 @@ impl PartialEq for Content {
 impl Eq for Content {}
 
 impl Definition {
+    /// Whether `text` differs only in whitespace, or in the order of JSON members. A registry that has taken over the
+    /// topic of another one writes the same id in its own way.
+    pub fn is_reprinted_as(&self, text: &str) -> bool {
+        let texts = [&*self.text, text];
+        if self.format == Format::Protobuf {
+            let [own, other] = texts.map(|it| it.chars().filter(|it| !it.is_whitespace()));
+            return own.eq(other);
+        }
+        let [own, other] = texts.map(|it| serde_json::from_str::<serde_json::Value>(it).ok());
+        own.is_some() && own == other
+    }
+
     pub fn property(&self, name: &str) -> Option<&str> {
         Some(self.metadata.as_ref()?.properties.get(name)?)
     }

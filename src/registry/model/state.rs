@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::content::{Content, Version};
+use super::content::{Content, Definition, Version};
 use super::names::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
 use super::record::Record;
 use super::settings::{Config, Mode};
@@ -51,11 +51,18 @@ impl State {
     /// The error says why the record was skipped.
     pub fn apply(&mut self, record: Record) -> Result<(), String> {
         match record {
-            Record::Version(version) => {
-                let (id, text) = (version.id, &version.definition().text);
+            Record::Version(mut version) => {
+                let (id, definition) = (version.id, version.definition());
                 let holder = self.with_id(version.context(), id).next();
-                if holder.is_some_and(|it| it.definition().text != *text) {
-                    return Err(format!("the id {id} belongs to another schema"));
+                let known = holder.map(|it| it.definition().text.clone());
+                if let Some(text) = known.filter(|it| *it != definition.text) {
+                    if !definition.is_reprinted_as(&text) {
+                        return Err(format!("the id {id} belongs to another schema"));
+                    }
+                    version.content = Content::new(Definition {
+                        text,
+                        ..definition.clone()
+                    });
                 }
                 self.insert(version);
             }
@@ -87,6 +94,15 @@ impl State {
             }
         }
         Ok(())
+    }
+
+    /// Karapace drops the level of a subject with its last version, and writes no record for that.
+    pub fn remove_as_karapace(&mut self, subject: &Arc<str>, number: i32) {
+        let had_version = self.version(subject, number).is_some();
+        self.remove(subject, number);
+        if had_version && self.versions(subject).next().is_none() {
+            self.set_scope(subject, Scope::default());
+        }
     }
 
     /// Keeps the id of a skipped or lost schema from being given to another one.

@@ -196,16 +196,26 @@ impl Progress {
 
     fn apply_record(&mut self, record: &owned::Record) {
         let key = record.key.as_deref().unwrap_or_default();
-        if record.value.is_some() && has_lost_race(key, record.offset) {
+        // Karapace deletes with an empty value instead of a tombstone.
+        let value = record.value.as_deref().filter(|it| !it.is_empty());
+        if value.is_some() && has_lost_race(key, record.offset) {
             return;
         }
-        let decoded = Record::decode(key, record.value.as_deref(), record.timestamp);
+        let decoded = Record::decode(key, value, record.timestamp);
         if let Ok(Some(decoded)) = &decoded {
-            self.view.keys.note(key, record.value.is_some(), decoded);
+            self.view.keys.note(key, value.is_some(), decoded);
         }
-        let applied = decoded.and_then(|it| it.map_or(Ok(()), |it| self.view.state.apply(it)));
+        let is_from_karapace = value.is_none() && record.value.is_some();
+        let applied = decoded.and_then(|decoded| match decoded {
+            Some(Record::Tombstone(subject, number)) if is_from_karapace => {
+                self.view.state.remove_as_karapace(&subject, number);
+                Ok(())
+            }
+            Some(decoded) => self.view.state.apply(decoded),
+            None => Ok(()),
+        });
         let Err(reason) = applied else { return };
-        if let Some((subject, id)) = record.value.as_deref().and_then(id_in) {
+        if let Some((subject, id)) = value.and_then(id_in) {
             self.view.state.reserve_id(context_of(&subject), id);
         }
         if !std::mem::replace(&mut self.has_warned, true) {

@@ -52,8 +52,8 @@ impl Partition {
         self.state.lock().mirror_offsets()
     }
 
-    /// The offsets, and the header of the last batch unless it is deleted. May wait for the disk.
-    pub fn last_mirrored(&self) -> Result<(MirrorOffsets, Option<BatchHeader>), MirrorError> {
+    /// The offsets, and the last batch unless it is deleted. May wait for the disk.
+    pub fn last_mirrored(&self) -> Result<(MirrorOffsets, Option<Bytes>), MirrorError> {
         let state = self.state.lock();
         let offsets = state.mirror_offsets().ok_or(MirrorError::Outdated)?;
         let log = state
@@ -73,7 +73,8 @@ impl Partition {
         let read = read.inspect_err(|error| {
             self.read_failed(error, Some(last));
         })?;
-        Ok((offsets, BatchHeader::parse(&read.records)))
+        let is_complete = matches!(batches(&read.records).next(), Some(Ok(_)));
+        Ok((offsets, is_complete.then_some(read.records)))
     }
 
     /// Appends complete batches that were fetched for the log end `offset`.

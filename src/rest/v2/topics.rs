@@ -52,16 +52,19 @@ pub async fn partition(_: Arc<()>, request: Request) -> Result<Response, Error> 
 }
 
 pub async fn offsets(_: Arc<()>, request: Request) -> Result<Response, Error> {
-    let (_, bounds) = named_bounds(&request).await?;
+    let (_, bounds) = named_bounds(&request, IsolationLevel::ReadUncommitted).await?;
     let body = json!({"beginning_offset": bounds.earliest, "end_offset": bounds.latest});
     Ok(response::json(&body))
 }
 
 /// The partition in the path, with its current offsets.
-pub async fn named_bounds(request: &Request) -> Result<(TopicPartition, Bounds), Error> {
+pub async fn named_bounds(
+    request: &Request,
+    isolation: IsolationLevel,
+) -> Result<(TopicPartition, Bounds), Error> {
     let (name, _) = named_partition(request).await?;
     let (client, names) = (request.caller.client(), [name]);
-    let found = bounds(client, &names, IsolationLevel::ReadUncommitted).await;
+    let found = bounds(client, &names, isolation).await;
     let found = found.map_err(kafka_error)?.pop_first();
     found.ok_or_else(|| no_partition(&names[0]))
 }

@@ -20,6 +20,8 @@ mod shape;
 mod text;
 mod wording;
 
+pub(crate) use text::key;
+
 #[cfg(test)]
 mod tests;
 

@@ -156,7 +156,9 @@ impl ProducerAppendInfo {
         if self.origin == AppendOrigin::Client {
             self.check_sequence(header.producer_epoch, header.base_sequence, offset)?;
         }
-        if self.updated.txn_first_offset.is_some() && !header.is_transactional() {
+        // The source of a mirror may clear the flag of a committed batch before the mirror has the marker.
+        let is_copied = self.origin == AppendOrigin::Replication;
+        if self.updated.txn_first_offset.is_some() && !header.is_transactional() && !is_copied {
             return Err(ProducerStateError::NotTransactional {
                 producer_id,
                 offset,

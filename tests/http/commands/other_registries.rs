@@ -96,7 +96,7 @@ fn failures_are_retried_or_explained() {
     let both = format!("schema list --names -b {},{}", kafka.address, flaky.address);
     assert_eq!(at.ok(&both), "a\n");
 
-    let website = Scripted::start(&[(200, "<html>"), (404, "<html>"), (302, "")]);
+    let website = Scripted::start(&[(200, "<html>"), (404, "<html>"), (404, "<html>"), (302, "")]);
     for _ in 0..3 {
         at.fails(
             1,

@@ -8,6 +8,7 @@ use klamm_protocol::record::owned;
 use serde_json::json;
 
 use super::*;
+use crate::cli::terminal::Terminal;
 use crate::support::Client;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{fetch_request, text};
@@ -41,7 +42,11 @@ fn write(client: &mut Client, lines: &str) {
     let mut batch = BatchBuilder::new(Codec::None);
     for line in lines.trim().lines() {
         let (key, value) = line.split_once(' ').unwrap();
-        let value = Some(value.as_bytes()).filter(|it| *it != b"null");
+        let value = match value {
+            "null" => None,
+            "empty" => Some(&[][..]),
+            value => Some(value.as_bytes()),
+        };
         batch.push_plain(1_700_000_000_000, Some(key.as_bytes()), value);
     }
     client.try_produce(TOPIC, 0, -1, batch.build()).unwrap();
@@ -134,6 +139,35 @@ garbage garbage
 }
 
 #[test]
+fn a_topic_that_karapace_has_written_is_served_as_karapace_does() {
+    let (node, http) = started();
+    let mut client = node.connect();
+    client.create_topic(TOPIC, &[COMPACT]);
+    let lines = r#"
+{"keytype":"SCHEMA","subject":"s","version":1,"magic":1} {"subject":"s","version":1,"id":1,"schema":"{\"type\":\"object\",\"title\":\"T\"}","schemaType":"JSON"}
+{"keytype":"SCHEMA","subject":"t","version":1,"magic":1} {"subject":"t","version":1,"id":1,"schema":"{\"title\":\"T\",\"type\":\"object\"}","schemaType":"JSON"}
+{"keytype":"SCHEMA","subject":"u","version":1,"magic":1} {"subject":"u","version":1,"id":2,"schema":"{\"title\":\"U\",\"type\":\"object\"}","schemaType":"JSON"}
+{"keytype":"CONFIG","subject":"s","magic":0} {"compatibilityLevel":"NONE"}
+{"keytype":"CONFIG","subject":"s","magic":0} empty
+{"keytype":"SCHEMA","subject":"gone","version":1,"magic":1} {"subject":"gone","version":1,"id":3,"schema":"\"long\"","deleted":false}
+{"keytype":"CONFIG","subject":"gone","magic":0} {"compatibilityLevel":"NONE"}
+{"keytype":"DELETE_SUBJECT","subject":"gone","magic":0} {"subject":"gone","version":1}
+{"keytype":"SCHEMA","subject":"gone","version":1,"magic":1} empty"#;
+    write(&mut client, lines);
+    assert_eq!(
+        http.get("/subjects?deleted=true").ok(),
+        json!(["s", "t", "u"])
+    );
+    for subject in ["s", "gone"] {
+        assert_eq!(http.get(&format!("/config/{subject}")).status, 404);
+    }
+    let titled = |title: &str| json!({"schemaType": "JSON", "schema": format!(r#"{{"type":"object","title":"{title}"}}"#)});
+    assert_eq!(http.post("/subjects/t", titled("T")).ok()["id"], 1);
+    assert_eq!(http.post("/subjects/u", titled("U")).ok()["id"], 2);
+    assert_eq!(register(&http, "new", body(&["a"])), (4, 1));
+}
+
+#[test]
 fn a_delete_removes_the_records_of_every_spelling_of_its_key() {
     let (node, http) = started();
     let mut client = node.connect();
@@ -166,7 +200,7 @@ fn an_unsafe_topic_is_not_written_and_a_new_one_is_read_from_its_start() {
     assert!(refusal().contains("--config cleanup.policy=compact"));
     client.delete_topic(TOPIC);
     register(&http, "first", body(&["a"]));
-    client.delete_topic(TOPIC);
+    Terminal::at(&node).ok("topic delete _schemas --force");
     client.create_topic(TOPIC, &[COMPACT, ("max.message.bytes", "500")]);
     assert_eq!(register(&http, "second", body(&["b"])), (2, 1));
     assert_eq!(http.get("/subjects").ok(), json!(["second"]));

@@ -8,11 +8,12 @@ use std::mem::{swap, take};
 use super::clients::application;
 use super::clients::client::{Client, EARLIEST, Isolation, LATEST};
 use super::clients::groups::{MOVING_GROUP, commit, remove_members};
-use super::clients::{Clients, admin, links, transactions};
+use super::clients::{Clients, admin, links, records, transactions};
 use super::cluster::Cluster;
 use super::commands::klamm;
-use super::history::{Ending, History, LinkHistory, Register, Span, Time};
+use super::history::{Ending, History, Key, LinkHistory, Register, Span, Time};
 use super::inspection::{Topics, end_transactions};
+use super::network::foreign::REMOVED_TOMBSTONE;
 use super::network::{LinkAccess, Scope};
 use super::patience::Patience;
 use super::plan::{LinkStep, Partition, Plan, Side, Step, Topic, Workload};
@@ -20,6 +21,10 @@ use super::site::Site;
 use super::wire::{Attempt, Failure};
 use klamm_base::ids::Offset;
 use klamm_protocol::links::{Action, AlterLinksRequest, PartitionProgress};
+
+/// The advice for a partition whose source ends with a gap, and the record that follows it.
+const GAP_ADVICE: &str = "write one more record to this partition at the source";
+const AFTER_GAP: Key = Key::Set(2_000_000);
 
 pub struct Pair {
     /// The cluster that stores new records first.
@@ -191,7 +196,19 @@ impl Pair {
         self.other.heal().await
     }
 
+    /// Takes an offset at the source that no fetch of the link returns.
+    async fn leave_gap(&mut self) -> Result<(), String> {
+        if !self.plan.has_gaps() {
+            return Ok(());
+        }
+        let write = async |it: &mut Client| records::write_key(it, REMOVED_TOMBSTONE).await;
+        ask(&mut self.home, "the source takes a tombstone", write).await
+    }
+
     async fn catch_up(&mut self) -> Result<(), String> {
+        if self.home.clients.is_some() {
+            self.leave_gap().await?;
+        }
         let (since, mut client) = (self.home.now(), self.link_client());
         let mut ends = BTreeMap::new();
         for partition in self.plan.topics().into_iter().flat_map(Topic::partitions) {
@@ -275,6 +292,7 @@ impl Pair {
         // Also the second time, because a source that has lost records may have an open one again.
         end_transactions(&self.plan, &mut self.home.cluster.operator, &self.patience).await?;
         if self.promoting_since.is_none() {
+            self.leave_gap().await?;
             self.promoting_since = Some(self.home.now());
             let request = links::request(Action::BeginPromotion);
             self.alter("the promotion begins", &request).await?;
@@ -296,6 +314,12 @@ impl Pair {
                     ..links::request(Action::ForcePromotion)
                 };
                 links::alter(&client, &request).await?;
+            }
+            let partitions = mirrors.iter().flat_map(|(_, mirror)| &mirror.partitions);
+            let mut problems = partitions.filter_map(|it| it.problem.as_ref());
+            if problems.any(|it| it.contains(GAP_ADVICE)) {
+                tracing::info!("following the advice for a gap");
+                records::write_key(&mut self.home.cluster.operator, AFTER_GAP).await?;
             }
             match mirrors.is_empty() {
                 true => Ok(()),

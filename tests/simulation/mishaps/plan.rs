@@ -133,6 +133,10 @@ impl Plan {
     }
 
     /// The topics that the clients write to.
+    pub fn has_gaps(&self) -> bool {
+        self.has(Workload::ForeignSource) && self.has(Workload::Compaction)
+    }
+
     pub fn topics(&self) -> Vec<Topic> {
         let of_workload = |workload: &Workload| match workload {
             Workload::Transactions => Some(Topic::Ledger),
@@ -192,6 +196,8 @@ pub enum Workload {
     QuickWrites,
     /// Some produce requests are so large that they arrive in pieces, and the nodes have memory for only a few.
     LargeRequests,
+    /// The source of a link compresses batches again, and leaves gaps, also at the end of a compacted partition.
+    ForeignSource,
 }
 
 impl Workload {

@@ -24,6 +24,11 @@ pub trait Network: Send {
     /// The time that the packet takes. `None` holds it and all behind it, until [`crate::network_has_changed`].
     /// This runs inside the kernel, so it must not wait, or read a clock.
     fn delay(&mut self, packet: &Packet<'_>) -> Option<Duration>;
+
+    /// The bytes that are sent instead of those of one write, as by a proxy. This runs inside the kernel, too.
+    fn rewrite(&mut self, _: Connection, _: Direction, bytes: Vec<u8>) -> Vec<u8> {
+        bytes
+    }
 }
 
 pub struct Packet<'a> {
@@ -174,12 +179,18 @@ impl Tcp {
         if socket.state != State::Established || socket.has_sent_fin {
             return Err(Errno::PIPE);
         }
-        if socket.unread == WINDOW {
+        if socket.unread >= WINDOW {
             return Err(Errno::AGAIN);
         }
         bytes.truncate(WINDOW - socket.unread);
         let count = bytes.len();
-        socket.unread += count;
+        if let Some((network, route)) = self.network.as_mut().zip(socket.route) {
+            bytes = network.rewrite(route.connection, route.direction, bytes);
+            if bytes.is_empty() {
+                return Ok(count);
+            }
+        }
+        socket.unread += bytes.len();
         self.transmit(id, Segment::Data(bytes), now);
         Ok(count)
     }
@@ -197,7 +208,7 @@ impl Tcp {
         let count = self.peek(id, into)?;
         self.sockets[id].received.drain(..count);
         let peer = self.route(id)?.peer;
-        if self.sockets[peer].unread == WINDOW {
+        if self.sockets[peer].unread >= WINDOW {
             self.changed.push_back(peer);
         }
         self.sockets[peer].unread -= count;

@@ -20,19 +20,58 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::{Delete, Describe};
 use klamm_base::metadata::access::AclResourceType::Topic;
 
-/// klamm's command line. It asks for `--force` itself before it deletes a topic of a coordinator.
+/// klamm's command line. It asks for `--force` itself before it deletes a topic with the cluster's state.
 const CONFIRMING_CLIENT_ID: &str = "klamm-cli";
 
 pub fn handle(cx: &Context, mut request: DeleteTopicsRequest) -> Reply<DeleteTopicsResponse> {
-    let version = cx.version();
     let image = cx.broker().metadata.image();
-    let mut refused_now = match cx.session.may_on_cluster(Delete) {
+    let denied = match cx.session.may_on_cluster(Delete) {
         true => Vec::new(),
         false => take_denied(cx.session, &image, &mut request),
     };
-    if cx.client_id() != CONFIRMING_CLIENT_ID {
-        refused_now.extend(take_protected(&image, &mut request));
+    if cx.client_id() == CONFIRMING_CLIENT_ID {
+        return delete(cx, request, denied);
     }
+    let topic = cx.broker().config().http.registry_topic.clone();
+    let registry = cx.broker().front.schemas.get();
+    let Some(registry) = registry.filter(|_| names(&request, &image, &topic)) else {
+        return delete_unprotected(cx, request, denied, None);
+    };
+    let has_schemas = (registry.has_any)();
+    let (session, header) = (cx.session.clone(), cx.header.clone());
+    Reply::Postponed(Box::pin(async move {
+        let with_schemas = (has_schemas.await != Some(false)).then_some(&*topic);
+        let (session, header) = (&session, &header);
+        delete_unprotected(&Context { session, header }, request, denied, with_schemas)
+    }))
+}
+
+/// Whether the request has this topic, by its name or its id.
+fn names(request: &DeleteTopicsRequest, image: &MetadataImage, topic: &str) -> bool {
+    let id = image.topic(topic).map(|it| it.id);
+    let is_named = |name: &TopicName| name.as_str() == topic;
+    let is_meant =
+        |it: &DeleteTopicState| it.name.as_ref().is_some_and(is_named) || Some(it.topic_id) == id;
+    request.topic_names.iter().any(is_named) || request.topics.iter().any(is_meant)
+}
+
+fn delete_unprotected(
+    cx: &Context,
+    mut request: DeleteTopicsRequest,
+    mut refused_now: Vec<DeletableTopicResult>,
+    with_schemas: Option<&str>,
+) -> Reply<DeleteTopicsResponse> {
+    let image = cx.broker().metadata.image();
+    refused_now.extend(take_protected(&image, &mut request, with_schemas));
+    delete(cx, request, refused_now)
+}
+
+fn delete(
+    cx: &Context,
+    request: DeleteTopicsRequest,
+    refused_now: Vec<DeletableTopicResult>,
+) -> Reply<DeleteTopicsResponse> {
+    let version = cx.version();
     mutations::delete_topics(cx, request, |request| {
         let by_name = request
             .topic_names
@@ -95,13 +134,14 @@ fn take_denied(
     denied
 }
 
-/// Removes the topics of coordinators from the request. Returns their errors.
+/// Removes the topics of coordinators, and the one `with_schemas`, from the request. Returns their errors.
 fn take_protected(
     image: &MetadataImage,
     request: &mut DeleteTopicsRequest,
+    with_schemas: Option<&str>,
 ) -> Vec<DeletableTopicResult> {
     let refuse = |name: &str, result: DeletableTopicResult| {
-        let error = klamm_controller::check_coordinator_topic_deletion(name).err()?;
+        let error = klamm_controller::check_coordinator_topic_deletion(name, with_schemas).err()?;
         let result = result
             .with_error_code(error.code.code())
             .with_error_message(error.text());

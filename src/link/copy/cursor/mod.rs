@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::trouble::Stop;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{Offset, TimestampMs};
-use klamm_client::link::batches::{Likeness, lacks_records, likeness};
+use klamm_client::link::likeness::{Likeness, lacks_records};
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::{Batch, batches};
 
@@ -39,9 +39,12 @@ pub struct Cursor {
 /// The source's answer for one partition.
 pub struct Answer {
     pub records: Bytes,
+    /// -1 if the source has not read the partition.
     pub high_watermark: Offset,
     /// Negative if the source does not tell.
     pub log_start: Offset,
+    /// The last batch of the mirror, if [`Cursor::needs_last_batch`] and the mirror still has it.
+    pub own_last: Option<Bytes>,
 }
 
 #[derive(Clone, Copy)]
@@ -103,6 +106,18 @@ impl Cursor {
         self.is_compared
     }
 
+    /// Whether the source should have records at [`Self::fetch_offset`].
+    pub fn expects_records(&self) -> bool {
+        self.source_end
+            .is_some_and(|end| end >= self.end && end > self.fetch_offset())
+    }
+
+    /// Whether these records begin with a batch that only its records tell from the mirror's last one.
+    pub fn needs_last_batch(&self, records: &[u8]) -> bool {
+        let both = self.to_compare().zip(BatchHeader::parse(records));
+        both.is_some_and(|(last, first)| Likeness::of_headers(&last, &first, false).is_none())
+    }
+
     /// The offset below which the mirror may delete records.
     pub fn deletable(&self) -> Offset {
         if self.is_compared {
@@ -160,6 +175,10 @@ impl Cursor {
         }
         let asked = self.fetch_offset();
         let (high_watermark, log_start) = (answer.high_watermark, answer.log_start);
+        if high_watermark == -1 && answer.records.is_empty() {
+            self.doubt();
+            return Ok(Step::AskAgain);
+        }
         if !(log_start.max(0)..=MAX_OFFSET).contains(&high_watermark) {
             return Err(invalid(
                 asked,
@@ -175,7 +194,7 @@ impl Cursor {
         }
         let mut records = answer.records.clone();
         if let Some(last) = self.to_compare() {
-            match self.compare(&last, &records, at)? {
+            match self.compare(&last, answer, at)? {
                 Some(known_bytes) => records = records.slice(known_bytes..),
                 None => {
                     self.is_probing = high_watermark < self.end;
@@ -205,7 +224,7 @@ impl Cursor {
     fn compare(
         &self,
         last: &BatchHeader,
-        records: &[u8],
+        answer: &Answer,
         at: Circumstances,
     ) -> Result<Option<usize>, Stop> {
         let differs = Stop::Differs(last.base_offset);
@@ -216,11 +235,18 @@ impl Cursor {
                 Ok(Some(0))
             };
         }
-        let Some(first) = first_batch(records, last.base_offset)? else {
+        let Some(first) = first_batch(&answer.records, last.base_offset)? else {
             return Ok(None);
         };
         let is_known = first.header.base_offset <= last.last_offset();
-        match likeness(last, &first.header, at.tombstone_ms.is_some()) {
+        let is_compacted = at.tombstone_ms.is_some();
+        let by_headers = Likeness::of_headers(last, &first.header, is_compacted);
+        let likeness = by_headers.unwrap_or_else(|| match &answer.own_last {
+            Some(own) => Likeness::of_batches(own, &answer.records, is_compacted),
+            None if is_compacted => Likeness::Compacted,
+            None => Likeness::Different,
+        });
+        match likeness {
             Likeness::Different => Err(differs),
             Likeness::Compacted if at.is_suspect => Err(differs),
             _ => Ok(Some(if is_known { first.bytes().len() } else { 0 })),

@@ -24,7 +24,11 @@ const SUSPECT: Circumstances = Circumstances {
 
 /// Two records, written at time 0.
 fn batch(offset: Offset, value: &str) -> Bytes {
-    let mut builder = BatchBuilder::new(Codec::None);
+    packed(Codec::None, offset, value)
+}
+
+fn packed(codec: Codec, offset: Offset, value: &str) -> Bytes {
+    let mut builder = BatchBuilder::new(codec);
     builder.base_offset = offset;
     (0..2).for_each(|_| builder.push_plain(0, None, Some(value.as_bytes())));
     builder.build()
@@ -39,6 +43,7 @@ fn answer(log_start: Offset, batches: &[Bytes], high_watermark: Offset) -> Answe
         records: batches.concat().into(),
         high_watermark,
         log_start,
+        own_last: Some(batch(10, "a")),
     }
 }
 
@@ -176,7 +181,8 @@ fn impossible_answers_stop_the_partition_and_delete_nothing() {
     legacy[16] = 1;
     let answers = [
         answer(9, &[], 5),
-        answer(0, &[], -1),
+        answer(0, &[], -2),
+        answer(0, &[batch(0, "a")], -1),
         answer(0, &[], Offset::MAX),
         answer(0, &[batch(Offset::MAX - 1, "a")], 5),
         answer(0, &[batch(-2, "a")], 5),
@@ -214,4 +220,48 @@ fn tombstones_that_are_kept_longer_count_only_if_the_mirror_learns_it_in_time() 
     };
     assert_eq!(after(&[COMPACTED]), Err(Stop::MissedTombstones(12)));
     assert_eq!(after(&[COMPACTED, longer]), append(batch(20, "b")));
+}
+
+#[test]
+fn last_batch_that_was_compressed_again_is_compared_by_its_records() {
+    assert!(!mirror().needs_last_batch(&batch(10, "a")));
+    let again = answer(0, &[packed(Codec::Gzip, 10, "a"), batch(12, "b")], 14);
+    assert!(mirror().needs_last_batch(&again.records));
+    for circumstances in [PLAIN, SUSPECT] {
+        assert_eq!(
+            mirror().judge(&again, circumstances),
+            append(batch(12, "b"))
+        );
+    }
+    let other = answer(0, &[packed(Codec::Gzip, 10, "x"), batch(12, "b")], 14);
+    assert_eq!(mirror().judge(&other, COMPACTED), Err(Stop::Differs(10)));
+}
+
+#[test]
+fn empty_answers_below_the_end_skip_nothing_and_prove_nothing() {
+    let mut cursor = mirror();
+    assert_eq!(cursor.judge(&answer(0, &[], 12), PLAIN), Ok(Step::AskAgain));
+    assert!(cursor.expects_records() && !cursor.is_complete());
+    cursor
+        .judge(&answer(0, &[batch(10, "a")], 12), PLAIN)
+        .unwrap();
+    assert!(!cursor.expects_records() && cursor.is_complete());
+    assert_eq!(cursor.judge(&answer(0, &[], 13), PLAIN), Ok(Step::Agree));
+    assert!(cursor.expects_records() && !cursor.is_complete());
+    assert_eq!(cursor.fetch_offset(), 12);
+    let later = answer(0, &[batch(13, "b")], 15);
+    assert_eq!(cursor.judge(&later, PLAIN), append(batch(13, "b")));
+}
+
+#[test]
+fn partition_that_the_source_has_not_read_is_asked_for_again() {
+    let mut cursor = mirror();
+    cursor
+        .judge(&answer(0, &[batch(10, "a")], 12), PLAIN)
+        .unwrap();
+    assert_eq!(
+        cursor.judge(&answer(-1, &[], -1), PLAIN),
+        Ok(Step::AskAgain)
+    );
+    assert!(!cursor.is_complete());
 }

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Request, StatusCode, Uri};
 use parking_lot::Mutex;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
@@ -206,6 +206,21 @@ async fn from_file(path: &str) -> Result<String, String> {
 }
 
 impl TokenProvider {
+    /// Encodes the id and the secret as RFC 6749 (2.3.1) asks. Some providers do not decode them, so it is a choice.
+    pub fn url_encoded(self) -> Self {
+        // As in Java's `URLEncoder`.
+        const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+            .remove(b'*')
+            .remove(b'-')
+            .remove(b'.')
+            .remove(b'_');
+        Self {
+            client_id: utf8_percent_encode(&self.client_id, RESERVED).to_string(),
+            client_secret: utf8_percent_encode(&self.client_secret, RESERVED).to_string(),
+            ..self
+        }
+    }
+
     /// A token and its lifetime. Redirects are not followed, because they would lead the secret to another server.
     async fn ask(&self) -> Result<(String, Duration), String> {
         let uri: Uri = self.url.parse().map_err(|_| "the URL is invalid")?;

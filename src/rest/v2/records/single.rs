@@ -28,11 +28,19 @@ pub async fn read(resources: Arc<Resources>, request: Request) -> Result<Respons
     let offset = request.number::<u64>("offset")?.unwrap_or(0);
     let topic = request.param("topic");
     caller.check(AclOperation::Read, AclResourceType::Topic, topic)?;
-    let (partition, bounds) = named_bounds(&request).await?;
+    let isolation = isolation(&request)?;
+    let (partition, bounds) = named_bounds(&request, isolation).await?;
     let end = bounds.latest;
     if offset > end as u64 {
-        let message = format!("the offset {offset} is after the end of the partition, {end}");
-        return Err(Error::new(400, message));
+        // An open transaction holds back the end of the committed records.
+        let (_, all) = named_bounds(&request, IsolationLevel::ReadUncommitted).await?;
+        if offset > all.latest as u64 {
+            let message = format!(
+                "the offset {offset} is after the end of the partition, {}",
+                all.latest
+            );
+            return Err(Error::new(400, message));
+        }
     }
     let start = bounds.earliest.max(offset as Offset);
     if start >= end && timeout.is_zero() {
@@ -53,12 +61,7 @@ pub async fn read(resources: Arc<Resources>, request: Request) -> Result<Respons
         end: until,
     };
     let positions = [(partition.clone(), start)].into();
-    let mut reader = Reader::new(
-        caller,
-        positions,
-        IsolationLevel::ReadUncommitted,
-        fetch_wait,
-    );
+    let mut reader = Reader::new(caller, positions, isolation, fetch_wait);
     let page = Page::new(format, max_bytes, count);
     let Read::Records(json) = reader.read(&resources, caller, page, wait, advice).await? else {
         let reason = format!("the records at offset {start} have just been deleted");
@@ -71,6 +74,18 @@ pub async fn read(resources: Arc<Resources>, request: Request) -> Result<Respons
         format.media_type(),
         response::counted(json),
     ))
+}
+
+/// The response does not mark aborted records, so a client that produces them again would commit them.
+fn isolation(request: &Request) -> Result<IsolationLevel, Error> {
+    match request.query("isolation_level").as_deref() {
+        None | Some("read_committed") => Ok(IsolationLevel::ReadCommitted),
+        Some("read_uncommitted") => Ok(IsolationLevel::ReadUncommitted),
+        Some(_) => Err(Error::new(
+            400,
+            "isolation_level must be read_committed or read_uncommitted",
+        )),
+    }
 }
 
 fn accepted_format(request: &Request) -> Result<Format, Error> {

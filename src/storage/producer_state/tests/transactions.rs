@@ -130,6 +130,15 @@ fn non_transactional_batch_is_rejected_during_a_transaction() {
 }
 
 #[test]
+fn copied_batch_whose_flag_was_cleared_leaves_its_transaction_open() {
+    let mut manager = ProducerStateManager::default();
+    for batch in [data(0, 0, 0).txn(), data(0, 1, 1)] {
+        append(&mut manager, AppendOrigin::Replication, batch).unwrap();
+    }
+    assert_eq!(manager.first_unstable_offset(), Some(0));
+}
+
+#[test]
 fn marker_can_increment_the_epoch_and_restart_sequences() {
     let mut manager = ProducerStateManager::default();
     client(&mut manager, data(0, 0, 0).txn()).unwrap();

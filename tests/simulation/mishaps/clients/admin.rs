@@ -57,7 +57,11 @@ fn flush_of(plan: &Plan) -> &'static str {
 pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
     let flush = flush_of(plan);
     // A mirror may stop if it is behind by more than this.
-    let tombstone_ms = if plan.link.is_some() { "2000" } else { "200" };
+    let tombstone_ms = match plan.link {
+        Some(_) if plan.has_gaps() => "20000",
+        Some(_) => "2000",
+        None => "200",
+    };
     let min_in_sync = plan.min_in_sync().to_string();
     let [compacted_ms, tiered_ms, other_ms] =
         [300, 500, 2000].map(|ms| plan.interval(ms).to_string());

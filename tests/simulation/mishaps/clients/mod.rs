@@ -174,6 +174,7 @@ impl Clients {
             | Workload::Bursts
             | Workload::LongTransactions
             | Workload::LargeRequests
+            | Workload::ForeignSource
             | Workload::ForwardedWrites => {}
             Workload::QuickWrites => self.add(name, 20, records::write_quickly),
             Workload::Application => {

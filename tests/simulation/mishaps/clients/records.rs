@@ -130,6 +130,18 @@ pub async fn write_quickly(client: &mut Client) -> Attempt<()> {
     client.produce(&batch, 11, None).await.map(drop)
 }
 
+/// Writes one record to the compacted topic, in a batch of its own.
+pub async fn write_key(client: &mut Client, key: Key) -> Attempt<()> {
+    let batch = client.batch(
+        Partition(Topic::Compacted, 0),
+        Producer::NONE,
+        None,
+        &[Some(key)],
+    );
+    let produced = client.produce(&batch, 11, None).await;
+    client.refreshing(produced).await.map(drop)
+}
+
 pub async fn consume(
     client: &mut Client,
     partition: Partition,

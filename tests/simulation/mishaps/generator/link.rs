@@ -94,6 +94,8 @@ fn generate(seed: u64, allowed: &[Mishap]) -> Story<'_> {
     };
     plan.workloads
         .extend(super::has_bucket(seed).then_some(Workload::Tiering));
+    plan.workloads
+        .extend(Random(!seed).chance(3).then_some(Workload::ForeignSource));
     // The larger cluster allows more kinds of mishaps.
     let side = match nodes == target_nodes {
         true => random.pick(&[Side::Source, Side::Target]),
@@ -226,7 +228,9 @@ impl Story<'_> {
         let steps = steps.map(|it| format!("{it:?}"));
         let workloads = self.plan.workloads.iter().map(|it| format!("{it:?}"));
         let episode = format!("{:?} {:?}", self.phase, self.side);
-        steps.chain(workloads).chain([episode]).collect()
+        let ends_with_gap = self.plan.has_gaps() && self.plan.steps.contains(&Step::Link(Promote));
+        let gap = ends_with_gap.then(|| "a gap at the end".into());
+        steps.chain(workloads).chain([episode]).chain(gap).collect()
     }
 
     fn maybe(&mut self, one_in: u64, steps: &[LinkStep]) {
@@ -275,7 +279,7 @@ mod tests {
         for step in steps.map(Step::Link) {
             assert!(plans.iter().any(|it| it.steps.contains(&step)), "{step:?}");
         }
-        for workload in WORKLOADS {
+        for workload in WORKLOADS.into_iter().chain([Workload::ForeignSource]) {
             assert!(plans.iter().any(|it| it.has(workload)), "{workload:?}");
         }
     }

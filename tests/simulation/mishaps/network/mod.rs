@@ -1,5 +1,6 @@
 //! The network of a run, and the ways in which a plan can break it. [`routing`] applies them to each packet.
 
+pub mod foreign;
 mod routing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -112,7 +113,7 @@ impl Network {
             names: plan.has_names().then(Arc::default),
             topology: Arc::default(),
         };
-        klamm_simulator::set_network(Router::new(network.clone(), plan.seed));
+        klamm_simulator::set_network(Router::new(network.clone(), plan));
         network
     }
 

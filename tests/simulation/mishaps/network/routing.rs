@@ -1,10 +1,12 @@
 //! Decides whether a packet passes, and how long it takes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use std::time::Duration;
 
+use super::foreign::ForeignSource;
 use super::{Host, LinkAccess, Links, Network, Place, Scope, Selection};
-use crate::mishaps::plan::Connections;
+use crate::mishaps::plan::{Connections, Plan, Workload};
 use klamm_base::random::Random;
 use klamm_simulator::{Connection, Direction, Packet, Segment};
 
@@ -20,6 +22,8 @@ const LATENCY_MICROS: [u64; 3] = [50, 300, 1000];
 /// A lost packet is sent again after this time.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 const LOSE_ONE_IN: u64 = 2000;
+/// Stands for the wait of a fetch that finds no records.
+const EMPTY_FETCH: Duration = Duration::from_millis(100);
 
 pub(super) struct Router {
     network: Network,
@@ -28,18 +32,30 @@ pub(super) struct Router {
     /// Ids of connections.
     with_markers: BTreeSet<usize>,
     once_held: BTreeSet<usize>,
+    /// By the ids of the connections of links. `None` without [`Workload::ForeignSource`].
+    foreign: Option<BTreeMap<usize, ForeignSource>>,
 }
 
 impl Router {
-    pub fn new(network: Network, seed: u64) -> Self {
-        let mut random = Random(!seed);
+    pub fn new(network: Network, plan: &Plan) -> Self {
+        let mut random = Random(!plan.seed);
         Self {
             network,
             latency_micros: random.pick(&LATENCY_MICROS),
             random,
             with_markers: BTreeSet::new(),
             once_held: BTreeSet::new(),
+            foreign: plan.has(Workload::ForeignSource).then(BTreeMap::new),
         }
+    }
+
+    fn foreign_source(&mut self, connection: Connection) -> Option<&mut ForeignSource> {
+        let sources = self.foreign.as_mut()?;
+        let topology = self.network.topology.lock();
+        let caller = &topology.hosts[topology.nodes.get(&connection.caller)?];
+        let is_from_link = caller.side != topology.hosts.get(&connection.called.port())?.side;
+        let new = || ForeignSource::new(connection.id as u64);
+        is_from_link.then(|| sources.entry(connection.id).or_insert_with(new))
     }
 
     fn is_at_old_address(&self, host: &Host, connection: Connection) -> bool {
@@ -99,7 +115,25 @@ impl klamm_simulator::Network for Router {
         {
             delay += LATE_END;
         }
+        let source = self
+            .foreign
+            .as_mut()
+            .and_then(|it| it.get_mut(&connection.id));
+        if packet.direction == Direction::ToCaller
+            && source.is_some_and(|it| take(&mut it.has_emptied))
+        {
+            delay += EMPTY_FETCH;
+        }
         Some(delay)
+    }
+
+    fn rewrite(&mut self, connection: Connection, direction: Direction, bytes: Vec<u8>) -> Vec<u8> {
+        match (self.foreign_source(connection), direction) {
+            (Some(source), Direction::ToCaller) => return source.rewrite_responses(&bytes),
+            (Some(source), Direction::FromCaller) => source.note_requests(&bytes),
+            (None, _) => {}
+        }
+        bytes
     }
 }
 

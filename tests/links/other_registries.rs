@@ -1,0 +1,142 @@
+//! `klamm schema copy` from registries that are not klamm. The imitation follows the sources of Karapace 6.2, and
+//! of Confluent's registry before 6.0.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
+use serde_json::json;
+
+use super::*;
+use crate::http::client::Http;
+
+/// As producers send them, and as Karapace stores them.
+const JSON: [&str; 2] = [
+    r#"{"type":"object","properties":{"name":{"type":"string"},"age":{"type":"number","minimum":1.50}}}"#,
+    r#"{"properties":{"age":{"minimum":1.5,"type":"number"},"name":{"type":"string"}},"type":"object"}"#,
+];
+const CONNECT: [&str; 2] = [
+    r#"{"type":"record","name":"Row","fields":[{"name":"at","type":{"type":"long","connect.version":1,"connect.name":"Time"}}],"connect.name":"Row"}"#,
+    r#"{"connect.name":"Row","fields":[{"name":"at","type":{"connect.name":"Time","connect.version":1,"type":"long"}}],"name":"Row","type":"record"}"#,
+];
+
+/// The bodies of the paths that a registry has. It ignores a query that is not in the path here.
+#[derive(Default)]
+struct Imitation(BTreeMap<String, Value>);
+
+impl Imitation {
+    fn with(versions: &[(&str, i32, &str, &str)]) -> Self {
+        let mut registry = Self::default();
+        registry.add("/config", json!({"compatibilityLevel": "FULL"}));
+        registry.add(
+            "/subjects",
+            json!(Vec::from_iter(versions.iter().map(|it| it.0))),
+        );
+        for (subject, id, format, schema) in versions {
+            let version = json!({"subject": subject, "version": 1, "id": id, "schemaType": format, "schema": schema});
+            registry.add(&format!("/subjects/{subject}/versions"), json!([1]));
+            registry.add(&format!("/subjects/{subject}/versions/1"), version);
+        }
+        registry
+    }
+
+    fn add(&mut self, path: &str, body: Value) {
+        self.0.insert(path.into(), body);
+    }
+
+    /// Returns its URL. `unknown` is the body for a route that it lacks.
+    fn serve(self, unknown: &'static str) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten().map(BufReader::new) {
+                let lines = (&mut stream).lines().map_while(Result::ok);
+                let head = Vec::from_iter(lines.take_while(|it| !it.is_empty()));
+                let target = head[0].split(' ').nth(1).unwrap();
+                let path = target.split('?').next().unwrap();
+                let is_route = ["/subjects/", "/config/", "/schemas/ids/"]
+                    .iter()
+                    .any(|it| path.starts_with(it));
+                let (status, body) = match self.0.get(target).or(self.0.get(path)) {
+                    Some(body) => (200, body.to_string()),
+                    None if is_route => {
+                        (404, r#"{"error_code":40401,"message":"Not found"}"#.into())
+                    }
+                    None => (404, unknown.into()),
+                };
+                let length = body.len();
+                let answer =
+                    format!("HTTP/1.1 {status} X\r\ncontent-length: {length}\r\n\r\n{body}");
+                let _ = stream.get_mut().write_all(answer.as_bytes());
+            }
+        });
+        url
+    }
+}
+
+#[test]
+fn producers_find_their_schemas_after_a_copy_from_karapace() {
+    let mut karapace = Imitation::with(&[
+        ("people", 7, "JSON", JSON[1]),
+        ("rows", 9, "AVRO", CONNECT[1]),
+    ]);
+    karapace.add("/subjects", json!(["people", "planned", "rows"]));
+    karapace.add("/config/planned", json!({"compatibilityLevel": "NONE"}));
+    let url = karapace.serve(r#"{"detail":"Not Found"}"#);
+    let target = Site::start(&[]);
+    assert_eq!(
+        target.at.json(&format!("schema copy --from {url}"))["new_versions"],
+        2
+    );
+    assert_eq!(
+        target
+            .at
+            .json(&format!("schema copy --from {url} --finish"))["new_versions"],
+        0
+    );
+
+    let here = Http::to(target.node.address());
+    assert_eq!(
+        here.get("/config/planned").ok()["compatibilityLevel"],
+        "NONE"
+    );
+    for (subject, id, format, schema) in [
+        ("people", 7, "JSON", JSON[0]),
+        ("rows", 9, "AVRO", CONNECT[0]),
+    ] {
+        let body = json!({"schemaType": format, "schema": schema});
+        for call in ["", "?normalize=true", "/versions"] {
+            assert_eq!(
+                here.post(&format!("/subjects/{subject}{call}"), &body).ok()["id"],
+                id,
+                "{subject}{call}"
+            );
+        }
+    }
+    let other = json!({"schemaType": "JSON", "schema": JSON[0].replace("1.50", "1.51")});
+    here.post("/subjects/people", other).error(40403);
+}
+
+#[test]
+fn old_registry_is_listed_and_copied_with_a_warning_of_what_it_hides() {
+    let mut old = Imitation::with(&[("a", 1, "AVRO", r#""int""#), ("c", 3, "AVRO", r#""long""#)]);
+    old.add("/schemas/ids/2", json!({"schema": r#""string""#}));
+    let url = old.serve(r#"{"error_code":404,"message":"HTTP 404 Not Found"}"#);
+    let target = Site::start(&[]);
+    let listed = target.at.json(&format!("schema list --registry {url}"));
+    assert_eq!(listed.as_array().map(Vec::len), Some(2), "{listed}");
+    let warnings = target.warnings(&format!("schema copy --from {url} --finish"));
+    assert!(
+        warnings.contains("1 schema that it lists under no subject, such as id 2"),
+        "{warnings}"
+    );
+    let here = Http::to(target.node.address());
+    assert_eq!(here.get("/schemas/ids/3").ok()["schema"], r#""long""#);
+}
+
+#[test]
+fn server_without_any_route_of_a_registry_is_no_empty_registry() {
+    let url = Imitation::default().serve("<html>");
+    let copy = format!("schema copy --from {url} --finish");
+    Site::start(&[]).at.fails(1, &copy, &["no schema registry"]);
+}
