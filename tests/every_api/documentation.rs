@@ -79,7 +79,7 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "DeleteTopics",
-        "`__consumer_offsets`, `__transaction_state` and `__share_group_state` are not deleted: INVALID_TOPIC_EXCEPTION. `klamm topic delete --force` deletes them.",
+        "`__consumer_offsets`, `__transaction_state` and `__share_group_state` are not deleted, and neither is the [registry's topic](schemas.md#storage) while it has schemas: INVALID_TOPIC_EXCEPTION. `klamm topic delete --force` deletes them.",
     ),
     (
         "CreatePartitions",

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::client::Http;
 use super::secured;
+use super::v3::cluster_path;
 use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
 use crate::support::cluster::Cluster;
@@ -105,7 +106,7 @@ fn other_tools_cannot_delete_the_topic_while_it_has_schemas() {
             ErrorCode::InvalidTopicException.code()
         );
         assert_eq!(
-            http.delete(&format!("/v3/clusters/any/topics/{topic}"))
+            http.delete(&format!("{}/topics/{topic}", cluster_path(&http)))
                 .status,
             400
         );

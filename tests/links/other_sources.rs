@@ -87,7 +87,10 @@ fn batches_that_the_source_has_compressed_again_are_the_same() {
         target.await_end("t", 2);
         assert!(target.at.ok("link verify old").contains("equal"));
         target.at.ok("link promote old --quiet-for 0");
-        assert_eq!(target.values("t"), ["first", "second"]);
+        assert_eq!(
+            target.at.ok("consume t --from-beginning -e"),
+            "first\nsecond\n"
+        );
     }
 }
 
