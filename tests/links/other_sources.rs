@@ -139,6 +139,14 @@ fn gap_at_the_end_is_named_with_a_remedy_that_works() {
         assert!(ran.code == Some(1) && said.contains(remedy), "{said}");
     }
     target.await_end("t", 1);
+    let copy = format!("topic copy t copy --to {}", target.node.address());
+    for command in ["consume t --from-beginning -e", &copy] {
+        let ran = source.at.run(&format!("{command} --timeout 2"));
+        assert!(
+            ran.code == Some(1) && ran.stderr.contains(remedy),
+            "{ran:?}"
+        );
+    }
 
     put(&mut source.client, "b", Some("second"));
     target.await_end("t", 3);

@@ -303,7 +303,9 @@ impl ConsumeArgs {
         let grows = !self.has_last_record() && self.partition.is_none();
         let mut reading = Reading {
             client: client.clone(),
-            consumer: Consumer::new(client.clone(), options).in_rack(self.rack.clone()),
+            consumer: Consumer::new(client.clone(), options)
+                .in_rack(self.rack.clone())
+                .with_end(self.has_last_record()),
             writer: self.writer()?,
             isolation,
             topics: self.topics.clone(),

@@ -240,16 +240,6 @@ pub(crate) fn read(
     }))
 }
 
-/// Whether a response lacks records that exist at `offset`. The broker may still be downloading them from its
-/// bucket, so the caller must ask again.
-pub fn are_records_late(data: &PartitionData, offset: Offset, isolation: IsolationLevel) -> bool {
-    let end = match isolation {
-        IsolationLevel::ReadUncommitted => data.high_watermark,
-        IsolationLevel::ReadCommitted => data.last_stable_offset,
-    };
-    offset < end && data.records.as_ref().is_none_or(Bytes::is_empty)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,6 +7,7 @@
 //! - the response to a fetch from another position is dropped
 
 pub(crate) mod fetch;
+pub(crate) mod late;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,8 +19,9 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Fetched, are_records_late, memory_of};
+pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Fetched, memory_of};
 use self::fetch::{fetch, read};
+pub use self::late::{PATIENT_WAIT, are_records_late, no_records_from};
 use super::cluster::Client;
 use super::retry;
 use klamm_base::ErrorCode;
@@ -54,6 +56,9 @@ pub struct Consumer {
     refresh: Option<Instant>,
     /// The number of consecutive failures, and the time of the first one.
     failing: Option<(u32, Instant)>,
+    has_end: bool,
+    /// Since when a partition's records are late, and no other has got any. Only with `has_end`.
+    late_since: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +86,7 @@ impl From<Offset> for Reading {
 struct Answered {
     broker: BrokerId,
     asked: BTreeMap<TopicPartition, Offset>,
+    asked_at: Instant,
     answer: Result<Vec<(TopicPartition, PartitionData)>, ClientError>,
 }
 
@@ -98,12 +104,20 @@ impl Consumer {
             turn: 0,
             refresh: None,
             failing: None,
+            has_end: false,
+            late_since: None,
         }
     }
 
     /// Lets leaders send the consumer to replicas in this rack (KIP-392).
     pub fn in_rack(mut self, rack: Option<String>) -> Self {
         self.rack = rack.unwrap_or_default().into();
+        self
+    }
+
+    /// A reader with an end fails if the records below it do not come within the timeout of an operation.
+    pub fn with_end(mut self, has_end: bool) -> Self {
+        self.has_end = has_end;
         self
     }
 
@@ -262,14 +276,18 @@ impl Consumer {
         }
         for (broker, wanted) in requests {
             self.busy.insert(broker);
-            let (client, options, ids) =
+            let (client, mut options, ids) =
                 (self.client.clone(), self.options, self.topic_ids.clone());
-            let rack = self.rack.clone();
+            if self.late_since.is_some() {
+                options.max_wait = PATIENT_WAIT;
+            }
+            let (rack, asked_at) = (self.rack.clone(), Instant::now());
             self.requests.spawn(async move {
                 let answer = fetch(&client, broker, &options, rack, &wanted, &ids).await;
                 Answered {
                     broker,
                     asked: wanted.into_iter().collect(),
+                    asked_at,
                     answer,
                 }
             });
@@ -282,7 +300,7 @@ impl Consumer {
             Ok(rows) => rows,
             Err(error) => return self.try_again_after(error),
         };
-        let mut passing = None;
+        let (mut passing, mut late, turn) = (None, None, self.turn);
         let mut room = self.options.decoded_max_bytes;
         for (partition, data) in rows {
             let Some(reading) = self
@@ -312,6 +330,12 @@ impl Consumer {
                     continue;
                 }
             }
+            if self.has_end
+                && late.is_none()
+                && are_records_late(&data, reading.position, self.options.isolation)
+            {
+                late = Some(late::error(&partition, reading.position, &data));
+            }
             if let Some(fetched) =
                 read(&partition, reading.position, data, &self.options, &mut room)?
             {
@@ -319,6 +343,14 @@ impl Consumer {
                 reading.served = self.turn;
                 reading.position = fetched.position;
                 self.ready.push_back(Polled::Records(fetched));
+            }
+        }
+        if self.turn > turn {
+            self.late_since = None;
+        } else if let Some(error) = late {
+            let since = *self.late_since.get_or_insert(answered.asked_at);
+            if answered.asked_at > since + self.client.options().operation_timeout {
+                return Err(error);
             }
         }
         match passing {

@@ -18,7 +18,7 @@ pub fn copied(
     there: &Arc<Client>,
     ranges: BTreeMap<TopicPartition, (Offset, Offset)>,
 ) -> BoxFuture<'_, Result<BTreeMap<i32, Copied>, CopyError>> {
-    let mut consumer = Consumer::new(there.clone(), ConsumerOptions::default());
+    let mut consumer = Consumer::new(there.clone(), ConsumerOptions::default()).with_end(true);
     consumer.assign(
         ranges
             .iter()
@@ -75,5 +75,5 @@ pub(super) fn source_consumer(here: &Arc<Client>) -> Consumer {
         isolation: IsolationLevel::ReadCommitted,
         ..ConsumerOptions::default()
     };
-    Consumer::new(here.clone(), options)
+    Consumer::new(here.clone(), options).with_end(true)
 }

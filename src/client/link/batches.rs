@@ -1,7 +1,6 @@
 //! Reads the batches of one partition as they are stored.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::error::ParseResponseErrorCode;
@@ -9,7 +8,8 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::Client;
-use crate::consumer::fetch::{ConsumerOptions, are_records_late, fetch};
+use crate::consumer::fetch::{ConsumerOptions, fetch};
+use crate::consumer::late::{self, PATIENT_WAIT, are_records_late};
 use crate::metadata::Topic;
 use crate::offsets::IsolationLevel;
 use klamm_base::ErrorCode;
@@ -17,18 +17,6 @@ use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::Batch;
-
-/// How long a source may take for records that it has. Before Kafka 3.8, a broker abandons a read from tiered
-/// storage after the wait of the fetch, so shorter waits may never get an answer.
-pub const PATIENT_WAIT: Duration = Duration::from_secs(5);
-
-/// For a partition whose fetches stay empty below its `end`. Nothing in the protocol tells the two causes apart, but
-/// a later record proves a gap.
-pub fn no_records_from(offset: Offset, end: Offset) -> String {
-    format!(
-        "the source ends at offset {end}, but sends no records from offset {offset} on. If it reads them from tiered storage, wait. If compaction has removed them, write one more record to this partition at the source"
-    )
-}
 
 /// Fetches from the leader of a partition, and follows it when it changes.
 pub struct PartitionReader<'a> {
@@ -115,11 +103,7 @@ impl<'a> PartitionReader<'a> {
             return Err(refused(code));
         }
         if are_records_late(&data, offset, options.isolation) {
-            return Err(ClientError::refused_with(
-                format!("partition {}", self.partition),
-                ErrorCode::RequestTimedOut,
-                Some(&no_records_from(offset, data.high_watermark)),
-            ));
+            return Err(late::error(&self.partition, offset, &data));
         }
         Ok(data)
     }

@@ -19,7 +19,7 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, Offset, TimestampMs};
 use klamm_base::tasks::workers::step_aside;
 use klamm_base::time::{Mono, millis};
-use klamm_client::link::batches::{PATIENT_WAIT, no_records_from};
+use klamm_client::consumer::{PATIENT_WAIT, no_records_from};
 use klamm_network::connection::{Address, ClientError, Connection, kafka_name};
 use klamm_protocol::record::batches::batches;
 use klamm_protocol::record::legacy;

@@ -238,7 +238,7 @@ impl Offsets {
                 self.stable_end
             ));
         }
-        if let Some(last) = self.last_lacking().filter(|_| !has_expired) {
+        if !has_expired && let Some(last) = self.last_lacking() {
             return Err(format!(
                 "lacks the offsets {} to {last}, which the source still has",
                 theirs.earliest

@@ -33,11 +33,10 @@ pub fn handle(cx: &Context, mut request: DeleteTopicsRequest) -> Reply<DeleteTop
         return delete(cx, request, denied);
     }
     let topic = cx.broker().config().http.registry_topic.clone();
-    let registry = cx.broker().front.schemas.get();
-    let Some(registry) = registry.filter(|_| names(&request, &image, &topic)) else {
-        return delete_unprotected(cx, request, denied, None);
+    let has_schemas = match cx.broker().front.schemas.get() {
+        Some(registry) if names(&request, &image, &topic) => (registry.has_any)(),
+        _ => return delete_unprotected(cx, request, denied, None),
     };
-    let has_schemas = (registry.has_any)();
     let (session, header) = (cx.session.clone(), cx.header.clone());
     Reply::Postponed(Box::pin(async move {
         let with_schemas = (has_schemas.await != Some(false)).then_some(&*topic);
