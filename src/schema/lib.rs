@@ -86,6 +86,22 @@ impl Schema {
         self.as_json().as_ref().map(json::key)
     }
 
+    /// What Karapace keeps of the Protobuf descriptor `sent`, which was parsed to this schema. `None` for other texts.
+    pub fn outline_of_descriptor(&self, sent: &str) -> Option<String> {
+        match self {
+            Self::Protobuf(it) if protobuf::is_descriptor(sent) => Some(it.outline()),
+            _ => None,
+        }
+    }
+
+    /// The same for a stored schema. `None` if Karapace cannot have printed it from a descriptor.
+    pub fn outline_if_bare(&self) -> Option<String> {
+        match self {
+            Self::Protobuf(it) if it.is_bare() => Some(it.outline()),
+            _ => None,
+        }
+    }
+
     fn as_json(&self) -> Option<value::Value> {
         match self {
             Self::Protobuf(_) => None,

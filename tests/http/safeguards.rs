@@ -118,6 +118,27 @@ fn other_tools_cannot_delete_the_topic_while_it_has_schemas() {
 }
 
 #[test]
+fn node_without_the_registry_guards_its_topic_too() {
+    let mut cluster = Cluster::start(1, &[]);
+    let node = &mut cluster.nodes[0];
+    register(&Http::to(node.address()), "s", "a");
+    node.stop();
+    node.start_with(&["schema.registry.enable=false"]);
+    assert_eq!(
+        cluster.connect(0).delete_topic("_schemas"),
+        Some(ErrorCode::InvalidTopicException)
+    );
+}
+
+#[test]
+fn topic_for_a_restored_export_of_schemas_is_compacted() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create _schemas");
+    assert!(at.ok("topic describe _schemas").contains("compact"));
+}
+
+#[test]
 fn no_id_is_given_twice_after_the_topic_is_deleted() {
     let mut cluster = Cluster::start(3, &[]);
     let nodes = Vec::from_iter(cluster.nodes.iter().map(|it| Http::to(it.address())));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
+use klamm_schema::{Format, Schema};
 use serde_json::json;
 
 use super::*;
@@ -118,20 +119,80 @@ fn producers_find_their_schemas_after_a_copy_from_karapace() {
 }
 
 #[test]
-fn old_registry_is_listed_and_copied_with_a_warning_of_what_it_hides() {
+fn old_registry_is_listed_and_copied_with_the_ids_that_it_hides() {
     let mut old = Imitation::with(&[("a", 1, "AVRO", r#""int""#), ("c", 3, "AVRO", r#""long""#)]);
     old.add("/schemas/ids/2", json!({"schema": r#""string""#}));
+    old.add("/schemas/ids/4", json!({"schema": r#""bytes""#}));
     let url = old.serve(r#"{"error_code":404,"message":"HTTP 404 Not Found"}"#);
     let target = Site::start(&[]);
     let listed = target.at.json(&format!("schema list --registry {url}"));
     assert_eq!(listed.as_array().map(Vec::len), Some(2), "{listed}");
     let warnings = target.warnings(&format!("schema copy --from {url} --finish"));
     assert!(
-        warnings.contains("1 schema that it lists under no subject, such as id 2"),
+        warnings.contains("2 schemas that it lists under no subject"),
         "{warnings}"
     );
     let here = Http::to(target.node.address());
-    assert_eq!(here.get("/schemas/ids/3").ok()["schema"], r#""long""#);
+    for (id, schema) in [(2, r#""string""#), (3, r#""long""#), (4, r#""bytes""#)] {
+        assert_eq!(
+            here.get(&format!("/schemas/ids/{id}")).ok()["schema"],
+            schema
+        );
+    }
+    assert_eq!(here.get("/subjects").ok(), json!(["a", "c"]));
+    let new = here.post("/subjects/new/versions", json!({"schema": r#""float""#}));
+    assert_eq!(new.ok()["id"], 5);
+    assert!(
+        target
+            .at
+            .ok(&format!("schema copy --from {url}"))
+            .contains("Copied 0")
+    );
+}
+
+#[test]
+fn version_that_the_source_has_lost_since_the_last_copy_is_named() {
+    let versions = [("a", 1, "AVRO", r#""int""#), ("b", 2, "AVRO", r#""long""#)];
+    let target = Site::start(&[]);
+    for (versions, is_named) in [(&versions[..], false), (&versions[..1], true)] {
+        let url = Imitation::with(versions).serve("");
+        let warnings = target.warnings(&format!("schema copy --from {url}"));
+        assert_eq!(
+            warnings.contains("lacks, such as version 1 of b"),
+            is_named,
+            "{warnings}"
+        );
+    }
+}
+
+#[test]
+fn protobuf_producers_find_what_karapace_has_kept_of_their_descriptors() {
+    let stored = "syntax = \"proto3\"; package p; enum E { A = 0; } message M { repeated .p.M.CEntry c = 1; .p.E e = 2; \
+        message CEntry { string key = 1; int32 value = 2; } }";
+    let file = "syntax = \"proto3\"; package p; message M { map<string, int32> c = 1; E e = 2 [deprecated = true]; } \
+        enum E { A = 0; } service S { rpc Go(M) returns (M); }";
+    let sent = |text: &str| {
+        let schema = Schema::parse(Format::Protobuf, text, &[]).unwrap();
+        json!({"schemaType": "PROTOBUF", "schema": schema.formatted("serialized")})
+    };
+    let url = Imitation::with(&[("m", 7, "PROTOBUF", stored)]).serve("");
+    let target = Site::start(&[]);
+    target.at.ok(&format!("schema copy --from {url} --finish"));
+    let here = Http::to(target.node.address());
+    for path in ["/subjects/m", "/subjects/m?normalize=true"] {
+        assert_eq!(here.post(path, sent(file)).ok()["id"], 7);
+        for (old, new) in [
+            ("int32", "int64"),
+            ("e = 2", "f = 2"),
+            ("A = 0;", "A = 0; B = 1;"),
+        ] {
+            here.post(path, sent(&file.replace(old, new))).error(40403);
+        }
+    }
+    assert_eq!(
+        here.post("/subjects/m/versions", sent(file)).ok()["version"],
+        2
+    );
 }
 
 #[test]

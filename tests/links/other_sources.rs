@@ -130,6 +130,7 @@ fn gap_at_the_end_is_named_with_a_remedy_that_works() {
         status.contains("t-0") && status.contains("from offset 1 on"),
         "{status}"
     );
+    target.at.ok("link status old --group g");
     for command in [
         "promote old --dry-run --quiet-for 0",
         "verify old --timeout 2",
@@ -240,4 +241,25 @@ fn size_that_the_source_hides_or_keeps_in_a_bucket_is_unknown() {
             "{warnings}"
         );
     }
+}
+
+#[test]
+fn topic_copy_leaves_out_the_tiered_storage_that_its_target_lacks() {
+    let (mut source, address) = relayed_site(&[], |request, response| {
+        edit(request, response, |_: DescribeConfigsRequest, response| {
+            let configs = response.results.iter_mut().flat_map(|it| &mut it.configs);
+            for config in configs.filter(|it| *it.name == *"remote.storage.enable") {
+                (config.value, config.config_source) = (Some("true".into()), 1);
+            }
+        })
+    });
+    source.client.create_topic("t", &[]);
+    source.client.produce("t", &[b"a"]);
+    let mut target = Site::start(&[]);
+    let said = source.warnings(&format!(
+        "topic copy t -b {address} --to {}",
+        target.node.address()
+    ));
+    assert!(said.contains("but without remote.storage.enable"), "{said}");
+    assert_eq!(target.values("t"), ["a"]);
 }

@@ -164,6 +164,11 @@ fn exports_have_only_committed_records() {
             .contains("a transaction is open in t-0 since offset 6"),
         "{held:?}"
     );
+    let copied = at.run("topic copy t copied");
+    assert!(
+        copied.stderr.contains("a transaction is open in t-0"),
+        "{copied:?}"
+    );
     for (query, expected) in [
         ("", json!(["a", "b"])),
         ("offset=7", json!([])),
@@ -206,6 +211,21 @@ fn consume_warns_once_if_it_prints_an_aborted_record() {
             "{options}: {ran:?}"
         );
     }
+}
+
+#[test]
+fn share_group_that_may_print_aborted_records_says_so() {
+    let (node, _) = with_aborted_record();
+    let ran =
+        Terminal::at(&node).run("consume t --share-group w --from-beginning -n 3 --output json");
+    assert!(ran.stdout.contains("aborted"), "{ran:?}");
+    assert_eq!(
+        ran.stderr
+            .matches("share.isolation.level=read_committed")
+            .count(),
+        1,
+        "{ran:?}"
+    );
 }
 
 #[test]

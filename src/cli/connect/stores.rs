@@ -71,6 +71,10 @@ pub(super) fn of_properties(given: &Settings) -> Result<TlsClient> {
         let Some(value) = get(theirs).filter(|value| !value.is_empty()) else {
             continue;
         };
+        // librdkafka's word for the system's certificates.
+        if (theirs, value) == ("ssl.ca.location", "probe") {
+            continue;
+        }
         let is_file = theirs.ends_with(".location") && ours != AUTHORITIES;
         let value = match is_file {
             true if value.contains("-----BEGIN") => {

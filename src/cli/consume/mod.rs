@@ -4,7 +4,7 @@ mod decoding;
 mod membership;
 mod reading;
 mod start;
-mod transactions;
+pub(crate) mod transactions;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -241,6 +241,7 @@ impl ConsumeArgs {
             from_beginning: self.begin.from_beginning,
             exit_at_end: self.end.exit_at_end,
             idle: self.end.timeout_ms,
+            has_seen_transactions: false,
         };
         worker.run().await
     }
@@ -281,8 +282,11 @@ impl ConsumeArgs {
         let mut shown = None;
         match (self.isolation_level, isolation) {
             (None, IsolationLevel::ReadUncommitted) => shown = Some(ShownTransactions::default()),
-            (None, IsolationLevel::ReadCommitted) if self.has_last_record() => {
-                warn_of_open(&client, &partitions).await?
+            (None, IsolationLevel::ReadCommitted)
+                if self.has_last_record() || self.end.timeout_ms.is_some() =>
+            {
+                let or_else = ", or add --isolation-level read-uncommitted";
+                warn_of_open(&client, &partitions, or_else).await?
             }
             _ => {}
         }

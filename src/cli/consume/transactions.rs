@@ -11,6 +11,7 @@ use crate::output::note;
 use klamm_base::ids::{Offset, ProducerId, TopicPartition};
 use klamm_client::aborted::TransactionStep;
 use klamm_client::bounds::{Bounds, bounds};
+use klamm_client::configs::ConfigResource;
 use klamm_client::consumer::{ConsumerOptions, Polled};
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::words::plural;
@@ -111,10 +112,12 @@ impl ShownTransactions {
     }
 }
 
-/// For a command that reads the committed records of these partitions up to their current ends.
+/// For a command that reads the committed records of these partitions up to their current ends. `or_else` continues
+/// the advice.
 pub async fn warn_of_open(
     client: &Client,
     partitions: &[TopicPartition],
+    or_else: &str,
 ) -> Result<(), ClientError> {
     // In this order, records that arrive in between do not look like a transaction.
     let all = bounds(client, partitions, IsolationLevel::ReadUncommitted).await?;
@@ -128,10 +131,23 @@ pub async fn warn_of_open(
             count => format!(", and in {}", plural(count as i64, "other partition")),
         };
         note(format!(
-            "warning: a transaction is open in {partition} since offset {latest}{others}, so later records are left out; run the command again when it has ended, or add --isolation-level read-uncommitted"
+            "warning: a transaction is open in {partition} since offset {latest}{others}, so later records are left out; run the command again when it has ended{or_else}"
         ));
     }
     Ok(())
+}
+
+/// For a share group that has got records of transactions. Only the group's config decides about aborted ones.
+pub async fn warn_of_share_isolation(client: &Client, group: &str) {
+    let resource = ConfigResource::Group(group.to_owned());
+    let described = timeout(LAST_CHECK, client.describe_configs(&resource, false)).await;
+    let mut configs = described.ok().and_then(Result::ok).into_iter().flatten();
+    let level = configs.find(|it| it.name == "share.isolation.level");
+    if level.and_then(|it| it.value).as_deref() != Some("read_committed") {
+        note(
+            "warning: the output has records of transactions, which may be aborted; the group config share.isolation.level=read_committed leaves those out",
+        );
+    }
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use super::decoding;
+use super::transactions::warn_of_share_isolation;
 use crate::choice::chosen_topics;
 use crate::error::{CliError, Result};
 use crate::output::{self, note};
@@ -47,6 +48,7 @@ pub struct Worker {
     pub exit_at_end: bool,
     /// How long to wait for a record.
     pub idle: Option<Duration>,
+    pub has_seen_transactions: bool,
 }
 
 impl Worker {
@@ -127,7 +129,11 @@ impl Worker {
             let (is_answered, jobs) = (polled.is_some(), polled.unwrap_or_default());
             let (has_jobs, has_more) = (!jobs.is_empty(), jobs.iter().any(is_before_end));
             if has_jobs {
+                let has_transactions = jobs.iter().any(|it| it.has_transactions);
                 self.print_and_acknowledge(consumer, jobs).await?;
+                if has_transactions && !std::mem::replace(&mut self.has_seen_transactions, true) {
+                    warn_of_share_isolation(&self.client, &self.group).await;
+                }
                 last_record = Instant::now();
             }
             if has_jobs || !is_answered {

@@ -5,6 +5,7 @@ use clap::Args;
 use crate::connect::{Connect, SourceRegistry};
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
+use klamm_base::visible::escaped;
 use klamm_client::registry::{Registry, RegistryError};
 use klamm_client::words::plural;
 
@@ -38,16 +39,30 @@ impl Copy {
                 "--from has its URL, and --from-user and --from-password-file its login",
             )
         };
-        let contents = source.contents().await.map_err(at_source)?;
-        let unlisted = source.unlisted_ids(&contents).await.map_err(at_source)?;
-        if !unlisted.is_empty() {
+        let mut contents = source.contents().await.map_err(at_source)?;
+        let unlisted = source
+            .add_unlisted(&mut contents)
+            .await
+            .map_err(at_source)?;
+        if let Some(id) = unlisted.added.first() {
             note(format!(
-                "warning: the source has {} that it lists under no subject, such as id {}. They were probably deleted there, and are not copied. If records still use them, register them again at the source, and repeat the copy.",
-                plural(unlisted.len() as i64, "schema"),
-                unlisted[0]
+                "The source has {} that it lists under no subject, such as id {id}. Records may still use them, so the copy has them as soft-deleted subjects.",
+                plural(unlisted.added.len() as i64, "schema")
+            ));
+        }
+        for id in unlisted.left_out {
+            note(format!(
+                "warning: id {id} is not copied, because the source has deleted its subject and a schema that it refers to. Records with this id cannot be decoded here."
             ));
         }
         let mut copied = registry.import(&contents, self.dry_run).await?;
+        if let Some((subject, number)) = copied.only_here.first() {
+            note(format!(
+                "warning: this registry has {} that the source lacks, such as version {number} of {}. If they were deleted there since an earlier copy, delete them here with `klamm schema delete`.",
+                plural(copied.only_here.len() as i64, "version"),
+                escaped(subject)
+            ));
+        }
         if !copied.failures.is_empty() {
             let mode = if copied.is_importing {
                 ", and this registry stays in the mode IMPORT"

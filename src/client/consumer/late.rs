@@ -14,12 +14,19 @@ use klamm_network::connection::ClientError;
 /// storage after the wait of the fetch, so shorter waits may never get an answer.
 pub const PATIENT_WAIT: Duration = Duration::from_secs(5);
 
-/// For a partition whose fetches stay empty below its `end`. Nothing in the protocol tells the two causes apart, but
-/// a later record proves a gap.
+/// Nothing in the protocol tells the two causes apart, but a later record proves a gap.
+const REMEDY: &str = "If it reads them from tiered storage, wait. If compaction has removed them, write one more record to this partition at the source";
+
+/// For a partition whose fetches stay empty below its `end`.
 pub fn no_records_from(offset: Offset, end: Offset) -> String {
     format!(
-        "the source ends at offset {end}, but sends no records from offset {offset} on. If it reads them from tiered storage, wait. If compaction has removed them, write one more record to this partition at the source"
+        "the source ends at offset {end}, but sends no records from offset {offset} on. {REMEDY}"
     )
+}
+
+/// Whether a problem that a node reports is [`no_records_from`].
+pub fn is_no_records(problem: &str) -> bool {
+    problem.ends_with(REMEDY)
 }
 
 /// Whether a response lacks records that exist at `offset`. The broker may still be downloading them from its

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep_until};
 
 pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Fetched, memory_of};
 use self::fetch::{fetch, read};
-pub use self::late::{PATIENT_WAIT, are_records_late, no_records_from};
+pub use self::late::{PATIENT_WAIT, are_records_late, is_no_records, no_records_from};
 use super::cluster::Client;
 use super::retry;
 use klamm_base::ErrorCode;

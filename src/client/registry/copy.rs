@@ -15,6 +15,8 @@ use super::{Registered, Registry, RegistryError};
 const SUBJECTS_AT_ONCE: usize = 8;
 /// Most requests for ids that no version has.
 const PROBED_IDS: usize = 1000;
+/// Followed by the id, it is the subject of a schema that had none at the source.
+const UNLISTED_PREFIX: &str = "unlisted-id-";
 /// The fields of a version that an import takes.
 const FIELDS: [&str; 7] = [
     "id",
@@ -40,6 +42,14 @@ pub struct Contents {
     configs: BTreeMap<Option<String>, Option<Object>>,
 }
 
+/// The ids of [`Registry::add_unlisted`].
+#[derive(Default)]
+pub struct Unlisted {
+    pub added: Vec<i64>,
+    /// They refer to versions that are gone.
+    pub left_out: Vec<i64>,
+}
+
 #[derive(Default, Serialize)]
 pub struct Copied {
     /// Of the source.
@@ -49,6 +59,9 @@ pub struct Copied {
     /// Whether the target has the mode IMPORT.
     pub is_importing: bool,
     pub failures: Vec<String>,
+    /// The versions that are live in the target during an import, although the source lacks them.
+    #[serde(skip)]
+    pub only_here: Vec<Name>,
 }
 
 impl Registry {
@@ -82,37 +95,31 @@ impl Registry {
         Ok(all)
     }
 
-    /// The ids that this registry serves, although none of the versions in its `contents` has them. Before 6.0,
-    /// Confluent's registry lists no soft-deleted versions, but records may still use their ids.
-    pub async fn unlisted_ids(&self, contents: &Contents) -> Result<Vec<i32>> {
-        let mut unlisted = Vec::new();
-        if !contents.soft_deleted.is_empty() {
-            return Ok(unlisted);
-        }
-        let listed: BTreeSet<i64> = contents
-            .versions
-            .keys()
+    /// Adds the schemas that this registry serves by their ids, but lists under no subject, as soft-deleted versions.
+    /// Records may still use them. Karapace has such ids after a permanent delete, and Confluent's registry before 6.0
+    /// after a soft one.
+    pub async fn add_unlisted(&self, contents: &mut Contents) -> Result<Unlisted> {
+        let mut asked: BTreeSet<i64> = (contents.versions.keys())
             .filter_map(|it| contents.id_of(it))
+            .chain([0])
             .collect();
-        let around = listed.iter().chain([&0]).flat_map(|id| [id - 1, id + 1]);
-        let mut candidates: BTreeSet<i64> = around.filter(|id| !listed.contains(id)).collect();
-        for _ in 0..PROBED_IDS {
-            let Some(id) = candidates.pop_last() else {
-                break;
-            };
-            let Ok(number @ 1..) = i32::try_from(id) else {
-                continue;
-            };
-            if listed.contains(&id) || unlisted.contains(&number) {
+        let mut candidates: BTreeSet<i64> = asked.iter().flat_map(|id| neighbors(*id)).collect();
+        let (mut unlisted, listed) = (Unlisted::default(), asked.len());
+        while let Some(id) = candidates.pop_last()
+            && asked.len() < listed + PROBED_IDS
+        {
+            if !asked.insert(id) {
                 continue;
             }
-            let found: Option<Value> = if_shown(self.get(&format!("/schemas/ids/{id}")).await)?;
-            if found.is_some() {
-                unlisted.push(number);
-                candidates.extend([id - 1, id + 1]);
+            let Some(fields) = if_shown(self.get(&format!("/schemas/ids/{id}")).await)? else {
+                continue;
+            };
+            candidates.extend(neighbors(id));
+            match contents.add_unlisted(id, fields) {
+                true => unlisted.added.push(id),
+                false => unlisted.left_out.push(id),
             }
         }
-        unlisted.sort_unstable();
         Ok(unlisted)
     }
 
@@ -152,8 +159,15 @@ impl Registry {
                 .filter(|it| !own.versions.contains_key(it))
                 .count(),
             is_importing: self.get::<Value>("/mode").await?["mode"] == "IMPORT",
-            failures: Vec::new(),
+            ..Copied::default()
         };
+        if copied.is_importing {
+            let is_only_here =
+                |it: &&Name| !source.versions.contains_key(it) && !own.soft_deleted.contains(it);
+            copied
+                .only_here
+                .extend(own.versions.keys().filter(is_only_here).cloned());
+        }
         if is_dry_run {
             return Ok(copied);
         }
@@ -286,6 +300,30 @@ impl Contents {
     fn id_of(&self, name: &Name) -> Option<i64> {
         self.versions[name].get("id")?.as_i64()
     }
+
+    /// Returns false if the schema cannot be imported.
+    fn add_unlisted(&mut self, id: i64, mut fields: Object) -> bool {
+        fields.retain(|name, value| FIELDS.contains(&&**name) && !value.is_null());
+        let is_known = |reference: &Value| {
+            let name = (reference["subject"].clone(), reference["version"].clone());
+            serde_json::from_value(json!(name))
+                .is_ok_and(|it: Name| self.versions.contains_key(&it))
+        };
+        let references = fields.get("references").and_then(Value::as_array);
+        if !references.into_iter().flatten().all(is_known) {
+            return false;
+        }
+        fields.extend([("id".into(), id.into()), ("version".into(), 1.into())]);
+        let name = (format!("{UNLISTED_PREFIX}{id}"), 1);
+        self.soft_deleted.insert(name.clone());
+        self.versions.insert(name, fields);
+        true
+    }
+}
+
+fn neighbors(id: i64) -> impl Iterator<Item = i64> {
+    let both = [id.saturating_sub(1), id.saturating_add(1)].into_iter();
+    both.filter(|it| (1..=i64::from(i32::MAX)).contains(it))
 }
 
 /// A refusal concerns one item. Other errors end the copy.

@@ -10,7 +10,7 @@ mod references;
 mod server;
 mod stored;
 
-pub use copy::{Contents, Copied};
+pub use copy::{Contents, Copied, Unlisted};
 pub use error::RegistryError;
 pub use failover::Registry;
 pub use klamm_schema::framing::Part;

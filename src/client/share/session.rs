@@ -31,6 +31,8 @@ pub(super) type PartitionId = (TopicId, i32);
 pub struct Jobs {
     pub partition: TopicPartition,
     pub records: Vec<Record>,
+    /// Whether one of them belongs to a transaction.
+    pub has_transactions: bool,
     topic_id: TopicId,
     /// Sorted. Includes offsets without a record.
     acquired: Vec<AcquiredRecords>,
@@ -203,7 +205,7 @@ impl Jobs {
             partition: partition.clone(),
             reason,
         };
-        let mut records = Vec::new();
+        let (mut records, mut has_transactions) = (Vec::new(), false);
         for batch in decode(&part.records, DECOMPRESSED_LIMIT) {
             let batch = batch.map_err(|error| damaged(error.to_string()))?;
             for record in batch.records().filter(|_| !batch.header.is_control()) {
@@ -214,12 +216,14 @@ impl Jobs {
                     .is_some_and(|it| it.first_offset <= record.offset)
                 {
                     records.push(record);
+                    has_transactions |= batch.header.is_transactional();
                 }
             }
         }
         Ok(Self {
             partition,
             records,
+            has_transactions,
             topic_id,
             acquired,
         })
@@ -287,6 +291,7 @@ mod tests {
                     ..Record::default()
                 })
                 .into(),
+            has_transactions: false,
             topic_id: TopicId::nil(),
             acquired: [(0, 6), (9, 9)].map(range).into(),
         };

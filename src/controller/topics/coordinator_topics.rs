@@ -63,14 +63,19 @@ pub(crate) fn check_changes(
 ///
 /// # Errors
 /// INVALID_CONFIG for another `cleanup.policy` than `compact`.
-pub(crate) fn complete(name: &str, configs: &mut Overrides) -> Result<(), ApiError> {
-    if content(name).is_none() {
+pub(crate) fn complete(
+    name: &str,
+    configs: &mut Overrides,
+    http: &HttpConfig,
+) -> Result<(), ApiError> {
+    if content_with_schemas(name, http).is_none() {
         return Ok(());
     }
     let policy = configs.entry(CLEANUP_POLICY.to_owned());
     if policy.or_insert_with(|| COMPACT.to_owned()) == COMPACT {
         return Ok(());
     }
+    // A copy of the registry's topic may have another policy. The registry then rejects changes.
     refuse(
         name,
         content(name),

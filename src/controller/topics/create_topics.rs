@@ -109,7 +109,7 @@ impl Controller {
             .collect();
         let mut configs = alter::new_topic(&self.settings, &asked)?;
         check_level(draft, configs.keys().map(String::as_str))?;
-        coordinator_topics::complete(&topic.name.0, &mut configs)?;
+        coordinator_topics::complete(&topic.name.0, &mut configs, &self.config.http)?;
         let assignments = self.assign(draft, topic)?;
         let replicas = assignments.first().map_or(0, |p| p.replicas.len());
         if let Some(min_isr) = self.own_min_isr(draft, replicas) {

@@ -8,6 +8,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use klamm_base::ids::{Offset, TimestampMs, TopicId};
 use klamm_base::metadata::MetadataImage;
+use klamm_client::consumer::is_no_records;
 use klamm_client::link::groups::{CopiedOffset, GroupOffsets};
 use klamm_protocol::links::{DescribedLink, DescribedMirror, PartitionProgress};
 
@@ -91,6 +92,7 @@ pub fn first_behind<'a>(
             let began_ms = image.links().mirror(mirror.topic_id)?.began_ms;
             let is_excused = |it: &PartitionProgress| {
                 it.is_stopped
+                    || it.problem.as_deref().is_some_and(is_no_records)
                     || (mirror.is_in_first_copy(it)
                         && now_ms.saturating_sub(began_ms) > FIRST_COPY_MS)
             };

@@ -136,13 +136,9 @@ impl Draft {
     ) -> Option<&'a Arc<Version>> {
         let (own, text) = (&self.definition, digest(&self.definition.text));
         let is_same = |it: &Version| it.definition() == own;
-        let is_comparable = |it: &Version| {
-            let other = it.definition();
-            own.format == other.format && own.rules == other.rules && self.has_metadata_of(it)
-        };
         let is_equivalent = |it: &Version| {
             let other = it.definition();
-            if !is_comparable(it) {
+            if !self.is_comparable(it) {
                 return false;
             }
             let has_same_references = own.references == other.references;
@@ -161,11 +157,7 @@ impl Draft {
         // Karapace sorts the members of JSON, so its text no longer shows the order in which a producer sends them.
         let unordered = LazyCell::new(|| self.schema.unordered().as_deref().map(digest));
         let is_reordered = |it: &Version| {
-            let [ours, theirs] =
-                [own, it.definition()].map(|it| BTreeSet::from_iter(&it.references));
-            !it.is_exact
-                && is_comparable(it)
-                && ours == theirs
+            self.may_be_from_karapace(it)
                 && unordered.is_some()
                 && spellings(scene, it).is_some_and(|it| it.unordered == *unordered)
         };
@@ -173,6 +165,33 @@ impl Draft {
         same.or_else(|| candidates.iter().find(|it| is_equivalent(it)))
             .or_else(|| candidates.iter().find(|it| is_reordered(it)))
             .copied()
+    }
+
+    /// The candidate that Karapace would have stored for the Protobuf descriptor `sent`. Only for look-ups: a
+    /// registration stores the options that such a version lacks.
+    fn find_outline<'a>(
+        &self,
+        scene: &Scene,
+        sent: &Submission,
+        candidates: &[&'a Arc<Version>],
+    ) -> Option<&'a Arc<Version>> {
+        let outline = digest(&self.schema.outline_of_descriptor(&sent.definition.text)?);
+        let has_outline =
+            |it: &Version| spellings(scene, it).is_some_and(|it| it.outline == Some(outline));
+        let mut candidates = candidates.iter().copied();
+        candidates.find(|it| self.may_be_from_karapace(it) && has_outline(it))
+    }
+
+    /// Whether only the texts and the order of references can differ, and klamm has not normalized the version.
+    fn may_be_from_karapace(&self, version: &Version) -> bool {
+        let [own, other] =
+            [&self.definition, version.definition()].map(|it| BTreeSet::from_iter(&it.references));
+        !version.is_exact && self.is_comparable(version) && own == other
+    }
+
+    fn is_comparable(&self, version: &Version) -> bool {
+        let (own, other) = (&self.definition, version.definition());
+        own.format == other.format && own.rules == other.rules && self.has_metadata_of(version)
     }
 
     /// Only one side needs to state the version in its metadata.
@@ -220,6 +239,7 @@ fn spellings<'a>(scene: &Scene, version: &'a Version) -> Option<&'a Spellings> {
     Some(known.get_or_init(|| Spellings {
         canonical: digest(&canonical),
         unordered: unordered.as_deref().map(digest),
+        outline: schema.outline_if_bare().as_deref().map(digest),
         resolved: resolved.as_deref().map(digest),
     }))
 }
@@ -261,7 +281,8 @@ pub fn look_up<'a>(
         candidates.sort_by_key(|it| it.is_deleted);
         let completed = || draft.completed(&config, find::numbered(state, subject, LATEST, false));
         let found = draft.find_in(scene, &candidates);
-        Ok(found.or_else(|| completed().find_in(scene, &candidates)))
+        let found = found.or_else(|| completed().find_in(scene, &candidates));
+        Ok(found.or_else(|| draft.find_outline(scene, sent, &candidates)))
     };
     let elsewhere = || find::namesakes(scene, &subject).find_map(|it| search(&it).ok()?);
     let found = search(&subject)?.or_else(elsewhere);

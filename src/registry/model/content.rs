@@ -47,6 +47,8 @@ pub struct Spellings {
     pub canonical: Uuid,
     /// [`klamm_schema::Schema::unordered`], if the members of its JSON are sorted, as Karapace stores them.
     pub unordered: Option<Uuid>,
+    /// See [`klamm_schema::Schema::outline_if_bare`].
+    pub outline: Option<Uuid>,
     /// With the referenced types written out, as Avro's deserializers look it up.
     pub resolved: Option<Uuid>,
 }

@@ -114,6 +114,8 @@ impl Comparison<'_> {
             };
             match reader.nodes[scope].children.get(name).filter(is_message) {
                 Some(&new) => self.enqueue(new, old, None),
+                // A map has replaced it, or its field has a conflict of its own.
+                None if scope != reader.package && writer.as_entry(old).is_some() => {}
                 None => self.report(
                     "MESSAGE_REMOVED",
                     format!("The {{reader}} schema is missing a MESSAGE type at path '{}' in the {{writer}} schema", self.path(old)),
@@ -208,6 +210,12 @@ impl Comparison<'_> {
         let (kind, what) = match (new, old) {
             (Map(new), Map(old)) => {
                 return (0..2).for_each(|i| self.kinds(&new[i], &old[i], path, name));
+            }
+            (Map(new), &Message(old)) if let Some(old) = writer.as_entry(old) => {
+                return (0..2).for_each(|i| self.kinds(&new[i], old[i], path, name));
+            }
+            (&Message(new), Map(old)) if let Some(new) = reader.as_entry(new) => {
+                return (0..2).for_each(|i| self.kinds(new[i], &old[i], path, name));
             }
             (&(Message(new) | Group(new)), &(Message(old) | Group(old)))
                 if reader.local_name(new) == writer.local_name(old) =>

@@ -5,6 +5,7 @@ mod builtin;
 mod compatibility;
 mod descriptor;
 mod linker;
+mod outline;
 mod record;
 mod reserved;
 mod text;
@@ -104,6 +105,14 @@ impl Schema {
         print_as_confluent(&self.file, &self.types, style)
     }
 
+    pub fn outline(&self) -> String {
+        outline::outline(&self.file, &self.types, &self.top)
+    }
+
+    pub fn is_bare(&self) -> bool {
+        outline::is_bare(&self.file)
+    }
+
     pub fn field_names(&self) -> Vec<String> {
         let slots = self
             .top
@@ -200,6 +209,11 @@ fn load(given: &str, types: &mut Types) -> Result<(File, Vec<Id>, Option<String>
     let file = text::parser::parse(&source).map_err(describe)?;
     let linked = linker::add(types, &file).map_err(describe)?;
     Ok((file, linked.messages, linked.flaw.map(describe)))
+}
+
+/// Whether a valid schema is a descriptor, and not the text of a file.
+pub fn is_descriptor(given: &str) -> bool {
+    !given.trim().is_empty() && !given.contains([';', '{', ' '])
 }
 
 /// The text of a file. No declaration is valid base64, because each has a semicolon or a brace.

@@ -160,6 +160,18 @@ impl Types {
         self.message(id).entry.as_ref()
     }
 
+    /// The types of key and value, also for an entry that has lost its option `map_entry`.
+    pub fn as_entry(&self, id: Id) -> Option<[&Kind; 2]> {
+        let [key, value] = &self.message(id).slots[..] else {
+            return None;
+        };
+        // `is_repeated` also excludes maps, so a comparison of entries ends.
+        let fields = [key, value].map(|it| (it.number, &*it.name, it.is_repeated()));
+        let looks_so =
+            self.name(id).ends_with("Entry") && fields == [(1, "key", false), (2, "value", false)];
+        (looks_so || self.entry(id).is_some()).then_some([&key.kind, &value.kind])
+    }
+
     /// The node of a declaration in a file that was added.
     pub fn child(&self, scope: Id, name: &str) -> Id {
         self.nodes[scope].children[name]

@@ -196,7 +196,7 @@ fn an_unsafe_topic_is_not_written_and_a_new_one_is_read_from_its_start() {
     client.make_topic(TOPIC);
     assert!(refusal().contains("has 2 partitions"));
     client.delete_topic(TOPIC);
-    client.create_topic(TOPIC, &[]);
+    client.create_topic(TOPIC, &[("cleanup.policy", "delete")]);
     assert!(refusal().contains("--config cleanup.policy=compact"));
     client.delete_topic(TOPIC);
     register(&http, "first", body(&["a"]));

@@ -33,10 +33,15 @@ pub fn handle(cx: &Context, mut request: DeleteTopicsRequest) -> Reply<DeleteTop
         return delete(cx, request, denied);
     }
     let topic = cx.broker().config().http.registry_topic.clone();
-    let has_schemas = match cx.broker().front.schemas.get() {
-        Some(registry) if names(&request, &image, &topic) => (registry.has_any)(),
-        _ => return delete_unprotected(cx, request, denied, None),
+    if !names(&request, &image, &topic) {
+        return delete_unprotected(cx, request, denied, None);
+    }
+    let Some(registry) = cx.broker().front.schemas.get() else {
+        // The registry of another node has noted its ids.
+        let has_ids = image.schema_ids().iter().next().is_some();
+        return delete_unprotected(cx, request, denied, has_ids.then_some(&*topic));
     };
+    let has_schemas = (registry.has_any)();
     let (session, header) = (cx.session.clone(), cx.header.clone());
     Reply::Postponed(Box::pin(async move {
         let with_schemas = (has_schemas.await != Some(false)).then_some(&*topic);

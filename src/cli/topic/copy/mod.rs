@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use self::target::Target;
 use crate::connect::existing_topic;
+use crate::consume::transactions::warn_of_open;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
 use crate::produce::CodecName;
@@ -109,6 +110,7 @@ impl Copy {
                 "warning: the last run has not ended cleanly, and its producer in {name} cannot be looked up, which needs the right to read and Kafka 2.8; a request that is still under way would be written twice"
             ));
         }
+        warn_of_open(&here, &ours, "").await?;
         let ours = bounds(&here, &ours, IsolationLevel::ReadCommitted).await?;
         let mut partitions = BTreeMap::new();
         let mut unknown = BTreeMap::new();

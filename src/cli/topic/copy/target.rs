@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::error::{CliError, Result};
 use crate::output::note;
 use klamm_base::ErrorCode;
+use klamm_base::config::copied_keys::is_copied;
 use klamm_base::ids::{ProducerEpoch, ProducerId, TopicId, TopicPartition};
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
@@ -13,7 +14,7 @@ use klamm_client::copy::resume::Checkpoint;
 use klamm_client::metadata::Topic;
 use klamm_client::producer::Identity;
 use klamm_client::topics::NewTopic;
-use klamm_client::words::plural;
+use klamm_client::words::{list, plural};
 use klamm_network::connection::{ClientError, kafka_name};
 
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
@@ -169,14 +170,37 @@ async fn create(here: &Client, there: &Client, source: &Topic, name: &str) -> Re
     let set = entries
         .into_iter()
         .filter(|entry| entry.is_set_here(&resource) && entry.name != TIMESTAMP_TYPE);
-    let topic = NewTopic {
+    let mut topic = NewTopic {
         partitions: Some(source.partitions.len() as i32),
         configs: set.filter_map(|it| Some((it.name, it.value?))).collect(),
         ..NewTopic::named(name)
     };
-    match there.create_topic(&topic, false).await {
+    let mut created = there.create_topic(&topic, false).await;
+    // The other cluster may have no tiered storage, or lack klamm's own configs.
+    let own_keys = topic
+        .configs
+        .iter()
+        .map(|(key, _)| key)
+        .filter(|key| !is_copied(key));
+    let own_keys: Vec<String> = own_keys.cloned().collect();
+    let mut except = String::new();
+    if !own_keys.is_empty()
+        && created
+            .as_ref()
+            .is_err_and(|it| it.code() == Some(ErrorCode::InvalidConfig))
+    {
+        topic.configs = (topic.configs.into_iter())
+            .filter(|(key, _)| is_copied(key))
+            .collect();
+        created = there.create_topic(&topic, false).await;
+        except = format!(", but without {}", list(&own_keys));
+    }
+    match created {
         Ok(_) => {
-            note(format!("Created topic {name} like {}.", source.name));
+            note(format!(
+                "Created topic {name} like {}{except}.",
+                source.name
+            ));
             Ok(())
         }
         Err(ClientError::Refused { code, message, .. }) => Err(CliError::failed_with_tip(
@@ -185,7 +209,10 @@ async fn create(here: &Client, there: &Client, source: &Topic, name: &str) -> Re
                 source.name,
                 message.unwrap_or_else(|| kafka_name(code))
             ),
-            format!("create it with 'klamm topic create {name}', then copy again"),
+            format!(
+                "create it with 'klamm topic create {name} --partitions {}', then copy again",
+                source.partitions.len()
+            ),
         )),
         Err(error) => Err(error.into()),
     }

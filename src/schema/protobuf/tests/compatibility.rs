@@ -35,6 +35,8 @@ const CHANGES: &[(&str, &str, &str, &str)] = &[
     ("map<int32, X> a = 1;", "map<int32, Y> a = 1;", NAMED, NAMED),
     ("map<int32, X> a = 1;", "repeated X a = 1;", KIND, KIND),
     ("map<int32, X> a = 1;", "", "", ""),
+    ("repeated AEntry a = 1; message AEntry { int32 key = 1; X value = 2; }", "map<int32, X> a = 1;", "", ""),
+    ("repeated AEntry a = 1; message AEntry { string key = 1; X value = 2; }", "map<int32, X> a = 1;", SCALAR, SCALAR),
     ("X a = 1;", "oneof o { X a = 1; }", "", ""),
     ("X a = 1; X b = 2;", "oneof o { X a = 1; X b = 2; }", "MULTIPLE_FIELDS_MOVED_TO_ONEOF", ""),
     ("oneof o { X a = 1; } X b = 2;", "oneof o { X a = 1; X b = 2; }", JOINED, ""),

@@ -364,7 +364,7 @@ impl Client {
 
 /// Fails for damaged batches, as a consumer does.
 pub fn batches(bytes: &Bytes) -> Attempt<Vec<DecodedBatch>> {
-    let batches: Result<_, _> = decode(bytes, usize::MAX).collect();
+    let batches: Result<_, _> = decode(bytes, 64 << 20).collect();
     batches.map_err(|error| Failure::Other(error.to_string()))
 }
 

@@ -99,7 +99,7 @@ impl ForeignSource {
             }
             let mut plain = Vec::new();
             let codec = Codec::from_id(header.compression_id()).unwrap();
-            decompress(codec, batch.body(), &mut plain, usize::MAX >> 8).unwrap();
+            decompress(codec, batch.body(), &mut plain, 64 << 20).unwrap();
             // A real source sends the next batch instead, which this response may lack.
             let has_next = n + 1 < all.len();
             let is_removed = if header.record_count == 0 {
