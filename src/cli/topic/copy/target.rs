@@ -189,9 +189,7 @@ async fn create(here: &Client, there: &Client, source: &Topic, name: &str) -> Re
             .as_ref()
             .is_err_and(|it| it.code() == Some(ErrorCode::InvalidConfig))
     {
-        topic.configs = (topic.configs.into_iter())
-            .filter(|(key, _)| is_copied(key))
-            .collect();
+        topic.configs.retain(|(key, _)| is_copied(key));
         created = there.create_topic(&topic, false).await;
         except = format!(", but without {}", list(&own_keys));
     }
