@@ -108,7 +108,7 @@ mod tests {
         let mut pace = Pace::default();
         assert_eq!(
             [1, 16].map(|brokers| pace.fetch_bytes(brokers)),
-            [8 << 20, 2 << 20]
+            [MAX_FETCH_BYTES, 2 << 20]
         );
         pace.set_rate(3 << 20, 3);
         assert_eq!(pace.fetch_bytes(1), 256 << 10);
