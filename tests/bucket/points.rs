@@ -7,7 +7,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::json;
 
 use super::restore::{
-    DEFAULT_INTERVAL, await_snapshot, await_uploads, has_topic, offsets_of, restored,
+    DEFAULT_INTERVAL, await_snapshot, await_uploads, has_topic, offsets_of, restored, restored_with,
 };
 use super::*;
 use crate::support::cluster::Cluster;
@@ -277,7 +277,13 @@ fn a_key_that_was_deleted_after_the_restore_point_does_not_return_beside_later_r
 
     let (new, _) = restored(&site.at, &directory, "");
     assert_eq!(committed(&new.at, "table"), ["old", "", "", ""]);
-    let (latest, _) = restored(&new.at, &directory, "--latest");
+    // This topic keeps no tombstone, so the cleaner could remove it between two fetches of the reader.
+    let (latest, _) = restored_with(
+        &new.at,
+        &directory,
+        "--latest",
+        &["log.cleaner.enable=false"],
+    );
     let lines = latest
         .at
         .ok("consume table --from-beginning -e -f '%k:%v\\n'");

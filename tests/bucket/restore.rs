@@ -49,11 +49,20 @@ pub(super) fn has_topic(report: &Value, name: &str) -> bool {
 }
 
 pub(super) fn restored(at: &Terminal, directory: &Directory, options: &str) -> (Site, Value) {
+    restored_with(at, directory, options, &[])
+}
+
+pub(super) fn restored_with(
+    at: &Terminal,
+    directory: &Directory,
+    options: &str,
+    settings: &[&str],
+) -> (Site, Value) {
     let report = at.json(&format!(
         "backup restore --from-bucket {} --data restored {options}",
         directory.url()
     ));
-    let launch = Site::launch(&[directory.setting()], &[]).data(at.dir().join("restored"));
+    let launch = Site::launch(&[directory.setting()], settings).data(at.dir().join("restored"));
     (Site::of(launch.start()), report)
 }
 
