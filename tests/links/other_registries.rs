@@ -151,6 +151,28 @@ fn old_registry_is_listed_and_copied_with_the_ids_that_it_hides() {
 }
 
 #[test]
+fn copy_says_when_it_has_not_tried_every_hidden_id() {
+    let target = Site::start(&[]);
+    // The command tries 1,000 ids: one above the listed id, and the others below it.
+    for (listed_id, is_cut_short) in [(1000, false), (1001, true)] {
+        let mut old = Imitation::with(&[("a", listed_id, "AVRO", r#""int""#)]);
+        for id in 1..listed_id {
+            old.add(
+                &format!("/schemas/ids/{id}"),
+                json!({"schema": r#""long""#}),
+            );
+        }
+        let url = old.serve("");
+        let warnings = target.warnings(&format!("schema copy --from {url} --dry-run"));
+        assert_eq!(
+            warnings.contains("such an id up to 1,"),
+            is_cut_short,
+            "{warnings}"
+        );
+    }
+}
+
+#[test]
 fn version_that_the_source_has_lost_since_the_last_copy_is_named() {
     let versions = [("a", 1, "AVRO", r#""int""#), ("b", 2, "AVRO", r#""long""#)];
     let target = Site::start(&[]);

@@ -108,9 +108,9 @@ fn other_records_in_a_batch_that_was_compressed_again_stop_the_mirror() {
     assert_eq!(target.at.run("link verify old").code, Some(1));
 }
 
-#[test]
-fn gap_at_the_end_is_named_with_a_remedy_that_works() {
-    let (mut source, mut target) = linked(
+/// The source's topic `t` has one record, and then an offset without one.
+fn with_gap_at_the_end() -> (Site, Site) {
+    linked(
         |_, batch| match batch.body().windows(7).any(|it| it == b"removed") {
             true => Bytes::new(),
             false => unchanged(batch),
@@ -123,7 +123,30 @@ fn gap_at_the_end_is_named_with_a_remedy_that_works() {
             client.produce("other", &[b"a"]);
             client.commit("g", "other", 1);
         },
-    );
+    )
+}
+
+#[test]
+fn forced_promotion_of_one_topic_passes_a_gap_and_keeps_the_offsets_of_groups() {
+    let (mut source, mut target) = with_gap_at_the_end();
+    target.await_status("sends no records from offset 1 on");
+    source.client.commit("reader", "t", 1);
+    eventually("the group's offset", || {
+        (target.client.committed("reader", "t") == Ok(1)).then_some(())
+    });
+    let said = target.at.ok("link promote old --force --topics t");
+    assert!(said.contains("missing"), "{said}");
+
+    put(&mut target.client, "b", Some("second"));
+    assert_eq!(target.values("t"), ["first", "second"]);
+    assert_eq!(target.client.committed("reader", "t"), Ok(1));
+    source.client.produce("other", &[b"b"]);
+    target.await_end("other", 2);
+}
+
+#[test]
+fn gap_at_the_end_is_named_with_a_remedy_that_works() {
+    let (mut source, mut target) = with_gap_at_the_end();
     let remedy = "write one more record to this partition at the source";
     let status = target.await_status(remedy);
     assert!(

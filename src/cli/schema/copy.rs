@@ -55,6 +55,11 @@ impl Copy {
                 "warning: id {id} is not copied, because the source has deleted its subject and a schema that it refers to. Records with this id cannot be decoded here."
             ));
         }
+        if let Some(id) = unlisted.highest_untried {
+            note(format!(
+                "warning: the source has too many ids without a subject to try them all. If it still serves such an id up to {id}, records with that id cannot be decoded here."
+            ));
+        }
         let mut copied = registry.import(&contents, self.dry_run).await?;
         if let Some((subject, number)) = copied.only_here.first() {
             note(format!(

@@ -48,6 +48,8 @@ pub struct Unlisted {
     pub added: Vec<i64>,
     /// They refer to versions that are gone.
     pub left_out: Vec<i64>,
+    /// Set if the search has reached its limit: this id and lower ones may be missing.
+    pub highest_untried: Option<i64>,
 }
 
 #[derive(Default, Serialize)]
@@ -105,11 +107,13 @@ impl Registry {
             .collect();
         let mut candidates: BTreeSet<i64> = asked.iter().flat_map(|id| neighbors(*id)).collect();
         let (mut unlisted, listed) = (Unlisted::default(), asked.len());
-        while let Some(id) = candidates.pop_last()
-            && asked.len() < listed + PROBED_IDS
-        {
+        while let Some(id) = candidates.pop_last() {
             if !asked.insert(id) {
                 continue;
+            }
+            if asked.len() > listed + PROBED_IDS {
+                unlisted.highest_untried = Some(id);
+                break;
             }
             let Some(fields) = if_shown(self.get(&format!("/schemas/ids/{id}")).await)? else {
                 continue;
