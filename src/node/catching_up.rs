@@ -54,17 +54,25 @@ fn is_behind(partition: &PartitionRegistration, id: BrokerId) -> bool {
         && !partition.adding().contains(&id)
 }
 
-/// A node with a new disk is a member of the metadata quorum twice, until it has taken over the vote of
-/// its lost disk. Until then, the quorum lacks a voter.
-pub(super) fn check_vote(members: impl Iterator<Item = BrokerId>, id: BrokerId) -> Check {
-    match members.filter(|member| *member == id).count() {
-        0 | 1 => Check::new("quorum", true, ""),
-        _ => Check::new(
-            "quorum",
-            false,
-            "this node has not replaced its lost disk yet",
-        ),
+/// Whether the metadata quorum can rely on this node when another one stops.
+pub(super) fn check_vote(
+    members: impl Iterator<Item = BrokerId>,
+    id: BrokerId,
+    has_rejoined: bool,
+) -> Check {
+    const NAME: &str = "quorum";
+    // A node with a new disk is a member twice, until it has taken over the vote of its lost disk.
+    if members.filter(|member| *member == id).count() > 1 {
+        return Check::new(NAME, false, "this node has not replaced its lost disk yet");
     }
+    if !has_rejoined {
+        return Check::new(
+            NAME,
+            false,
+            "the active controller has not reached this node yet",
+        );
+    }
+    Check::new(NAME, true, "")
 }
 
 #[cfg(test)]
@@ -164,7 +172,12 @@ mod tests {
 
     #[test]
     fn node_with_a_new_disk_waits_for_its_vote() {
-        let is_ready = |id| check_vote([1, 2, 2, 3].into_iter(), id).ok;
+        let is_ready = |id| check_vote([1, 2, 2, 3].into_iter(), id, true).ok;
         assert_eq!([1, 2, 3].map(is_ready), [true, false, true]);
+    }
+
+    #[test]
+    fn node_waits_until_the_controller_has_reached_it() {
+        assert!(!check_vote([1, 2, 3].into_iter(), 1, false).ok);
     }
 }

@@ -258,10 +258,15 @@ impl Observed {
     /// Whether the replicas and the vote of this node are complete again.
     fn progress(&self, catching_up: &mut CatchingUp) -> [Check; 2] {
         let Broker { id, controller, .. } = &*self.broker;
-        let members = controller.quorum().member_keys();
+        let quorum = controller.quorum();
+        let members = quorum.member_keys();
         [
             catching_up.check(&self.broker.metadata.image(), *id),
-            catching_up::check_vote(members.iter().map(|member| member.id), *id),
+            catching_up::check_vote(
+                members.iter().map(|member| member.id),
+                *id,
+                quorum.has_rejoined(),
+            ),
         ]
     }
 

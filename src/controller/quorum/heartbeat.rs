@@ -123,6 +123,7 @@ fn observe(shared: &Shared, now: Mono) {
         if lead.holds(state.elections.voters(), now) {
             state.elections.confirm_own(now);
             state.is_fresh = false;
+            state.missing_heartbeats = 0;
         }
     } else {
         state.lead = None;

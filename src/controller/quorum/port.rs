@@ -125,6 +125,12 @@ impl QuorumPort {
         self.shared.state.lock().reachability.is_unreachable()
     }
 
+    /// Whether a leader has counted this node towards its majority since the start. Entries use another connection, so
+    /// they can arrive while the heartbeats still go to the node's previous address.
+    pub fn has_rejoined(&self) -> bool {
+        self.shared.state.lock().missing_heartbeats == 0
+    }
+
     /// Notes that this node will close its port soon.
     pub fn on_stopping(&self) {
         self.shared.state.lock().is_stopping = true;

@@ -35,6 +35,9 @@ use klamm_network::connection::Address;
 
 /// A member is caught up if it has all but this number of entries.
 const CAUGHT_UP: u64 = 100;
+/// The leader sends a heartbeat after the answer to the one before. The first may have waited long for its connection,
+/// so only the third shows that the leader has a recent answer.
+const FIRST_HEARTBEATS: u8 = 3;
 /// Most terms that a node skips before its first election.
 const SKIPPED_TERMS: u128 = 1 << 16;
 /// Raft rejects all votes for a moment after a message of the leader.
@@ -88,6 +91,8 @@ pub(super) struct State {
     pub started: Mono,
     /// No leader has been confirmed or heard since the start.
     pub is_fresh: bool,
+    /// How many of the [`FIRST_HEARTBEATS`] since the start are still missing. A leader needs none.
+    pub missing_heartbeats: u8,
     pub held: Held,
     /// Why this node does not campaign, although a majority agrees.
     pub doubt: Option<Concern>,
@@ -112,6 +117,7 @@ impl State {
             was_following: false,
             started: now,
             is_fresh: true,
+            missing_heartbeats: FIRST_HEARTBEATS,
             held,
             doubt: None,
             usual_delay: None,

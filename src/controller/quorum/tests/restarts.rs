@@ -48,6 +48,32 @@ impl Cluster {
 }
 
 #[test]
+fn restarted_member_has_rejoined_only_when_the_leader_counts_it() {
+    simulate(async || {
+        let mut cluster = Cluster::of(3).await;
+        let leader = cluster.leader().await.port();
+        assert!(leader.has_rejoined());
+        let id = leader.key().id % 3 + 1;
+        let key = cluster.nodes[&id].key();
+        let is_counted = || {
+            let state = leader.shared.state.lock();
+            (state.lead.as_ref().unwrap()).is_answering(&key, leader.shared.clock.mono())
+        };
+        cluster.net.lock().cut.insert((leader.key().id, id));
+        cluster.kill(id).await;
+        cluster.restart(id).await;
+        let member = cluster.nodes[&id].port();
+        until("the silence", || (!is_counted()).then_some(())).await;
+        assert!(!member.has_rejoined());
+
+        // The heartbeat that is on its way stays lost, as one to an old address does.
+        cluster.net.lock().cut.clear();
+        until("the heartbeats", || member.has_rejoined().then_some(())).await;
+        assert!(is_counted());
+    });
+}
+
+#[test]
 fn member_without_its_committed_file_finds_the_addresses_in_its_log() {
     simulate(async || {
         let mut cluster = Cluster::of(2).await;
