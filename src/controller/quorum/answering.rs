@@ -152,7 +152,6 @@ impl Shared {
         let follows =
             (term, leader) >= (vote.term, vote.node_id) && state.elections.heard(leader, term, now);
         if follows {
-            state.is_fresh = false;
             state.missing_heartbeats = state.missing_heartbeats.saturating_sub(1);
             // A hung disk may prevent raft from noticing the new leader.
             state.lead = None;

@@ -122,7 +122,6 @@ fn observe(shared: &Shared, now: Mono) {
         lead.observe(membership.nodes().map(|(key, _)| *key), now);
         if lead.holds(state.elections.voters(), now) {
             state.elections.confirm_own(now);
-            state.is_fresh = false;
             state.missing_heartbeats = 0;
         }
     } else {

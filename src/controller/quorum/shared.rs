@@ -89,8 +89,6 @@ pub(super) struct State {
     /// Another node has led, or there was no leader, since this one was started.
     pub was_following: bool,
     pub started: Mono,
-    /// No leader has been confirmed or heard since the start.
-    pub is_fresh: bool,
     /// How many of the [`FIRST_HEARTBEATS`] since the start are still missing. A leader needs none.
     pub missing_heartbeats: u8,
     pub held: Held,
@@ -116,7 +114,6 @@ impl State {
             lead: None,
             was_following: false,
             started: now,
-            is_fresh: true,
             missing_heartbeats: FIRST_HEARTBEATS,
             held,
             doubt: None,
@@ -243,7 +240,7 @@ impl Shared {
         Witness {
             last,
             held: state.held.clone(),
-            is_fresh: state.is_fresh,
+            is_fresh: state.missing_heartbeats == FIRST_HEARTBEATS,
         }
     }
 

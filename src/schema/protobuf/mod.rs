@@ -213,14 +213,19 @@ fn load(given: &str, types: &mut Types) -> Result<(File, Vec<Id>, Option<String>
 
 /// Whether a valid schema is a descriptor, and not the text of a file.
 pub fn is_descriptor(given: &str) -> bool {
-    !given.trim().is_empty() && !given.contains([';', '{', ' '])
+    descriptor_bytes(given).is_some()
 }
 
-/// The text of a file. No declaration is valid base64, because each has a semicolon or a brace.
+/// No declaration is valid base64, because each has a semicolon or a brace.
+fn descriptor_bytes(given: &str) -> Option<Vec<u8>> {
+    let decoded = BASE64_STANDARD_NO_PAD.decode(given.trim().trim_end_matches('='));
+    decoded.ok().filter(|bytes| !bytes.is_empty())
+}
+
+/// The text of a file.
 fn source(given: &str) -> Result<Cow<'_, str>, String> {
-    let bytes = match BASE64_STANDARD_NO_PAD.decode(given.trim().trim_end_matches('=')) {
-        Ok(bytes) if !bytes.is_empty() => bytes,
-        _ => return Ok(given.into()),
+    let Some(bytes) = descriptor_bytes(given) else {
+        return Ok(given.into());
     };
     let mut file = descriptor::empty_file(&BUILTIN.pool);
     if file.merge(&bytes[..]).is_err() || file.fields().next().is_none() {
