@@ -181,7 +181,7 @@ impl Node {
         if self.controller.is_some() {
             // No other node will upload what clients write from now on.
             if self.broker.peers.is_alone() {
-                self.stop_serving.cancel();
+                self.close_connections();
             }
             tokio::select! {
                 () = self.tier.before_stop(timeout / 3) => {}
@@ -197,7 +197,7 @@ impl Node {
             let leaving = leaving::leave(&self.broker, self.epoch, signalled);
             let _ = tokio::time::timeout_at(deadline, leaving).await;
         }
-        self.broker.shares.begin_shutdown();
+        self.close_connections();
         self.stop.cancel();
         self.tasks.close();
         if why.is_none() {
@@ -215,6 +215,12 @@ impl Node {
         drop(self.upkeep.stop);
         let threads = [self.publisher.take(), self.upkeep.thread.take()];
         stages::close(self.broker, self.controller, threads, self.epoch).await;
+    }
+
+    /// Share groups learn of the stop first, so that the jobs of these connections do not count as failed.
+    fn close_connections(&self) {
+        self.broker.shares.begin_shutdown();
+        self.stop_serving.cancel();
     }
 }
 

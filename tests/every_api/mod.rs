@@ -16,7 +16,7 @@ pub mod moved_jobs;
 mod redrive;
 mod replicas;
 mod retries;
-mod share;
+pub mod share;
 mod told;
 mod topics;
 mod voters;
