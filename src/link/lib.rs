@@ -56,6 +56,8 @@ pub struct Links {
 struct Running {
     name: Arc<str>,
     link: Arc<Link>,
+    /// Ends its tasks.
+    stop: CancellationToken,
     /// `None` if this node cannot compile the patterns.
     topics: Option<Selection>,
     /// An error if this node cannot use the login.
@@ -147,7 +149,7 @@ impl Links {
         }
     }
 
-    /// Starts and stops the tasks of links as the metadata changes.
+    /// Starts and stops the tasks of links as the metadata changes, and reports their skips.
     async fn supervise(self: Arc<Self>, shared: Shared) {
         // After a panic, the tasks of these links have stopped.
         self.running.lock().clear();
@@ -157,7 +159,10 @@ impl Links {
                 let (running, wanted) = (self.running.lock(), image.links().all());
                 running.len() != wanted.len() || running.values().any(|it| !it.is_current(image))
             };
-            let image = self.broker.metadata.wait_until(has_changed).await;
+            let has_work =
+                |image: &MetadataImage| has_changed(image) || self.has_decided_skips(image);
+            let image = self.broker.metadata.wait_until(has_work).await;
+            self.report_decided_skips(&image);
             let mut running = self.running.lock();
             running.retain(|_, it| it.is_current(&image));
             tasks.retain(|name, _| running.contains_key(name));
@@ -181,6 +186,7 @@ impl Links {
         let running = Arc::new(Running {
             name: name.clone(),
             link: link.clone(),
+            stop: stop.clone(),
             topics: Selection::of_topics(&link.topics).ok(),
             source: source::client(name, link, &self.broker),
             questions: Mutex::default(),
@@ -225,6 +231,14 @@ impl Links {
             !has_ended && self.running(name).is_some_and(selects)
         })?;
         Some(name.clone())
+    }
+
+    /// Waits until this node no longer copies with settings that its metadata has replaced.
+    async fn await_outdated_stop(&self, name: &str) {
+        let is_outdated = |it: &Arc<Running>| !it.is_current(&self.broker.metadata.image());
+        if let Some(outdated) = self.running(name).filter(is_outdated) {
+            outdated.stop.cancelled().await;
+        }
     }
 
     fn running(&self, name: &str) -> Option<Arc<Running>> {

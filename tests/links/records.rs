@@ -1,6 +1,7 @@
 //! Records, partitions and keys follow the source, and only the link changes a mirror.
 
 use klamm_base::ErrorCode;
+use klamm_protocol::links::{Action, AlterLinksRequest};
 
 use super::*;
 use crate::support::everyday::batch;
@@ -118,6 +119,28 @@ fn a_consumer_that_is_ahead_of_the_mirror_waits() {
 }
 
 #[test]
+fn a_paused_link_copies_no_later_record() {
+    let (mut source, mut target) = Site::pair("");
+    // Without a command, so that the record follows the pause at once.
+    let set_paused = |target: &mut Site, is_paused| {
+        let request = AlterLinksRequest {
+            action: Action::Alter as i8,
+            link: "old".into(),
+            is_paused: Some(is_paused),
+            ..AlterLinksRequest::default()
+        };
+        assert_eq!(target.client.call(0, &request).error_code, 0);
+    };
+    for end in 2..12 {
+        set_paused(&mut target, true);
+        source.client.produce("t", &[b"later"]);
+        assert_eq!(target.at.json("topic offsets t")[0]["latest"], end);
+        set_paused(&mut target, false);
+        target.await_end("t", end + 1);
+    }
+}
+
+#[test]
 fn the_log_start_follows_and_skipped_records_are_reported() {
     let (mut source, mut target) = Site::pair("");
     source.client.delete_records("t", 1).unwrap();
@@ -146,11 +169,12 @@ fn the_log_start_follows_and_skipped_records_are_reported() {
             .then_some(())
     });
     assert_eq!(target.records("t", 5).last(), Some(&(5, "kept".into())));
-    let events = target.at.ok("cluster events --topic t");
-    assert!(
-        events.contains("offsets 2 to 3 before they were copied"),
-        "{events}"
-    );
+    eventually("the event", || {
+        let events = target.at.ok("cluster events --topic t");
+        events
+            .contains("offsets 2 to 3 before they were copied")
+            .then_some(())
+    });
 }
 
 #[test]

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::cursor::Cursor;
 use super::pace::Window;
 use super::session::Member;
+use super::skips::AskedSkip;
 use super::trouble::Stop;
 use super::{Copier, Key, LedLog};
 use crate::OWN_TIMEOUT;
@@ -254,7 +255,6 @@ impl Copier {
     fn commit_skips(&mut self, mut skips: Vec<(Key, Offset)>) {
         skips.retain(|(key, _)| self.led.contains_key(key));
         let mut topics: BTreeMap<TopicId, Vec<PartitionData>> = BTreeMap::new();
-        let mut lost = BTreeMap::new();
         for (key, to) in &skips {
             let led = &self.led[key];
             let row = PartitionData::default()
@@ -263,22 +263,20 @@ impl Copier {
                 .with_unknown_tagged_fields(tag_offset(SOURCE_START, *to));
             topics.entry(led.topic_id).or_default().push(row);
             // A new mirror begins where the source does.
-            let from = led
-                .log
-                .as_ref()
-                .map(|log| log.cursor.end)
-                .filter(|end| *end > 0);
-            lost.extend(from.map(|from| {
-                (
-                    (led.topic_id, led.name.partition),
-                    (led.name.clone(), from..*to),
-                )
-            }));
+            if let Some(log) = led.log.as_ref().filter(|log| log.cursor.end > 0) {
+                self.links.expect_skip(AskedSkip {
+                    link: self.running.name.clone(),
+                    topic: led.topic_id,
+                    partition: led.name.clone(),
+                    leader_epoch: led.leader_epoch,
+                    offsets: log.cursor.end..*to,
+                });
+            }
         }
         let topics = topics
             .into_iter()
             .map(|(id, rows)| TopicData::default().with_topic_id(id).with_partitions(rows));
-        let (broker, link) = (self.links.broker.clone(), self.running.name.clone());
+        let broker = self.links.broker.clone();
         let request = AlterPartitionRequest::default()
             .with_broker_id(broker.id.into())
             .with_broker_epoch(
@@ -289,22 +287,9 @@ impl Copier {
                     .map_or(-1, |own| own.epoch),
             )
             .with_topics(topics.collect());
-        let links = self.links.clone();
+        // The metadata tells the result, even if the response is lost.
         let committing = async move {
-            let response = timeout(OWN_TIMEOUT, broker.controller.alter_partition(request)).await;
-            for topic in response
-                .ok()
-                .and_then(Result::ok)
-                .unwrap_or_default()
-                .topics
-            {
-                let committed = topic.partitions.iter().filter(|row| row.error_code == 0);
-                for (name, offsets) in
-                    committed.filter_map(|row| lost.get(&(topic.topic_id, row.partition_index)))
-                {
-                    links.report_skip(&link, topic.topic_id, name, offsets);
-                }
-            }
+            let _ = timeout(OWN_TIMEOUT, broker.controller.alter_partition(request)).await;
         };
         self.request(committing, |copier, ()| {
             copier.lookups.skips.is_under_way = false;

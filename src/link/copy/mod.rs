@@ -169,7 +169,13 @@ pub(crate) async fn run(links: Arc<Links>, running: Arc<Running>) {
             .min(copier.admit_writers(now))
             .min(next_tick);
         tokio::select! {
-            Some(continuation) = copier.requests.next() => continuation(&mut copier),
+            Some(continuation) = copier.requests.next() => {
+                // A stop ends this task only when it waits, and a paused link must not append.
+                if copier.running.stop.is_cancelled() {
+                    return;
+                }
+                continuation(&mut copier);
+            }
             image = &mut changed => {
                 copier.follow(&image);
                 changed = newer_than(image.offset());

@@ -145,6 +145,7 @@ impl Links {
         let deciding = async {
             controller.change_links(change).await?;
             self.broker.catch_up().await;
+            self.await_outdated_stop(&request.link).await;
             Ok::<(), ApiError>(())
         };
         timeout(CONTROLLER_TIMEOUT, deciding)
