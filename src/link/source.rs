@@ -18,8 +18,8 @@ use klamm_protocol::links::Note;
 /// Larger than the largest batch that Kafka accepts by default (`socket.request.max.bytes`).
 const MAX_RESPONSE_BYTES: usize = 128 << 20;
 /// The most records that one fetch asks for. The allocator rounds more than 7 MiB up to blocks that a node returns to
-/// the system at once, so every page of every response would fault.
-pub const MAX_FETCH_BYTES: usize = 6 << 20;
+/// the system at once, so every page of every response would fault. The rest is for the response's headers.
+pub const MAX_FETCH_BYTES: usize = (7 << 20) - (256 << 10);
 /// For one request about configs. A round compares those of this many topics, so that its work is limited.
 pub const TOPICS_AT_ONCE: usize = 250;
 

@@ -10,13 +10,15 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, Forgot
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse, TopicName};
 
+use crate::source::MAX_FETCH_BYTES;
 use klamm_base::ids::{LeaderEpoch, Offset, TopicId, TopicPartition};
 use klamm_client::cluster::topic_name;
 
 /// First version of Fetch with topic ids.
 const TOPIC_IDS: i16 = 13;
-/// The same for all partitions, so that it never changes in a session. The limit of the request counts, too.
-const PARTITION_BYTES: i32 = 4 << 20;
+/// The same for all partitions, so that it never changes in a session. One partition may fill a response, because
+/// a first copy is faster in few large pieces.
+const PARTITION_BYTES: i32 = MAX_FETCH_BYTES as i32;
 
 /// A partition as the source knows it.
 #[derive(Clone, Copy, Debug)]
