@@ -11,9 +11,9 @@ use super::clients::groups::{MOVING_GROUP, commit, remove_members};
 use super::clients::{Clients, admin, links, records, transactions};
 use super::cluster::Cluster;
 use super::commands::klamm;
-use super::history::{Ending, History, Key, LinkHistory, Register, Span, Time};
+use super::history::{Ending, History, LinkHistory, Register, Span, Time};
 use super::inspection::{Topics, end_transactions};
-use super::network::foreign::REMOVED_TOMBSTONE;
+use super::network::foreign::{AFTER_GAP, REMOVED_TOMBSTONE};
 use super::network::{LinkAccess, Scope};
 use super::patience::Patience;
 use super::plan::{LinkStep, Partition, Plan, Side, Step, Topic, Workload};
@@ -22,9 +22,8 @@ use super::wire::{Attempt, Failure};
 use klamm_base::ids::Offset;
 use klamm_protocol::links::{Action, AlterLinksRequest, PartitionProgress};
 
-/// The advice for a partition whose source ends with a gap, and the record that follows it.
+/// The advice for a partition whose source ends with a gap.
 const GAP_ADVICE: &str = "write one more record to this partition at the source";
-const AFTER_GAP: Key = Key::Set(2_000_000);
 
 pub struct Pair {
     /// The cluster that stores new records first.

@@ -17,6 +17,7 @@ use std::ops::Range;
 use self::table::Row;
 use super::history::{DAY, Event, Fetch, Transaction, Update, WEEK, Write};
 use super::history::{History, Key, Lookup, Outcome, Reading, RecordId, Register, Span, Time};
+use super::network::foreign::{AFTER_GAP, REMOVED_TOMBSTONE};
 use super::plan::{Flush, Plan, Topic};
 use klamm_base::ids::Offset;
 
@@ -169,7 +170,12 @@ impl<'a> Judge<'a> {
                 self.report(reading, format!("record {id} is repeated at {offset}"));
             }
             let is_retry = is_repeated && may_be_repeated;
-            let is_ordered = !is_retry && write.transaction.is_none() && write.offset.is_some();
+            // The operator writes these beside the partition's own producer.
+            let is_of_operator = matches!(write.key, Some(AFTER_GAP | REMOVED_TOMBSTONE));
+            let is_ordered = !is_retry
+                && !is_of_operator
+                && write.transaction.is_none()
+                && write.offset.is_some();
             if is_ordered && last.replace(id).is_some_and(|last| last > id) {
                 self.report(reading, format!("record {id} is out of order at {offset}"));
             }
@@ -219,7 +225,8 @@ impl<'a> Judge<'a> {
         let history = self.history;
         let mut by_key = BTreeMap::<u64, Vec<(RecordId, &Write)>>::new();
         for (id, write) in writes_of(history, reading) {
-            if let Some(key) = write.key {
+            // That key never has a value, and a mirror may get any of its tombstones, or none.
+            if let Some(key) = write.key.filter(|key| *key != REMOVED_TOMBSTONE) {
                 by_key.entry(key.number()).or_default().push((id, write));
             }
         }

@@ -19,6 +19,8 @@ use klamm_protocol::record::compression::{Codec, compress, decompress};
 
 /// The source acts as if compaction had removed it at once.
 pub const REMOVED_TOMBSTONE: Key = Key::Deleted(1_000_000);
+/// The record that an operator writes after a gap at the end.
+pub const AFTER_GAP: Key = Key::Set(2_000_000);
 const FETCH_KEY: i16 = 1;
 const CODECS: [Codec; 4] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4];
 
