@@ -7,6 +7,13 @@ from confluent_kafka import admin as ca
 
 from . import Ack, Group, Record, Refused
 
+LEADER_IS_GONE = (
+    ck.KafkaError._TIMED_OUT,
+    ck.KafkaError._TRANSPORT,
+    ck.KafkaError.LEADER_NOT_AVAILABLE,
+    ck.KafkaError.NOT_LEADER_FOR_PARTITION,
+)
+
 
 def _refused(error: ck.KafkaError) -> Refused:
     return Refused(error.code(), error.str())
@@ -17,6 +24,17 @@ def _result(future):
         return future.result(30)
     except ck.KafkaException as error:
         raise _refused(error.args[0]) from None
+
+
+def _from_leader(query):
+    """Repeats `query(seconds)`: librdkafka picks the leader once, and waits for it even if it is dead."""
+    deadline = time.monotonic() + 30
+    while True:
+        try:
+            return query(2)
+        except ck.KafkaException as error:
+            if error.args[0].code() not in LEADER_IS_GONE or time.monotonic() >= deadline:
+                raise
 
 
 class Client:
@@ -371,13 +389,13 @@ class Consumer:
         return None if at.offset < 0 else (at.offset, at.metadata or "")
 
     def offset_for_time(self, topic, partition, timestamp):
-        at = self.consumer.offsets_for_times([ck.TopicPartition(topic, partition, timestamp)], 30)[
-            0
-        ]
+        asked = [ck.TopicPartition(topic, partition, timestamp)]
+        at = _from_leader(lambda seconds: self.consumer.offsets_for_times(asked, seconds))[0]
         return None if at.offset < 0 else at.offset
 
     def ends(self, topic, partition):
-        return self.consumer.get_watermark_offsets(ck.TopicPartition(topic, partition), 30)
+        asked = ck.TopicPartition(topic, partition)
+        return _from_leader(lambda seconds: self.consumer.get_watermark_offsets(asked, seconds))
 
     def owned(self):
         return {at.partition for at in self.consumer.assignment()}
