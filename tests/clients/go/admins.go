@@ -25,6 +25,7 @@ var admins = []Promise{
 func topics(client Client) error {
 	topic := made(client, "topics", 3)
 	must(client.CreatePartitions(topic, 5), "create partitions")
+	settle()
 	eventually("five partitions", func() bool { all, err := client.Topics(); return err == nil && all[topic] == 5 })
 	sendNumbers(client, topic, 4, 0, 1)
 	must(client.DeleteTopic(topic), "delete topic")

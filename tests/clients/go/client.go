@@ -138,6 +138,7 @@ func made(client Client, stem string, partitions int32, configs ...string) strin
 	if code(err) != kerr.TopicAlreadyExists.Code {
 		must(err, "create topic "+topic)
 	}
+	settle()
 	eventually("the topic is listed", func() bool {
 		topics, err := client.Topics()
 		return err == nil && topics[topic] == int(partitions)

@@ -139,4 +139,5 @@ func configureGroup(seed kgo.Opt, group, name, value string) {
 	response, err := request.RequestWith(soon(), admin)
 	must(err, "configure the group")
 	must(kerr.ErrorForCode(response.Resources[0].ErrorCode), "configure the group")
+	settle()
 }

@@ -145,6 +145,13 @@ func control(verb string) error {
 	return nil
 }
 
+// settle waits until all nodes of a cluster know the changes so far.
+func settle() {
+	if nodes > 1 {
+		must(control("settle"), "settle")
+	}
+}
+
 func brief(value any) string {
 	text := fmt.Sprintf("%v", value)
 	if len(text) > 300 {

@@ -3,6 +3,8 @@
 Readiness is checked over the protocol: ApiVersions, then Metadata until a live broker is listed.
 """
 
+import http.client
+import re
 import shutil
 import signal
 import socket
@@ -10,6 +12,7 @@ import struct
 import subprocess
 import threading
 import time
+import urllib.request
 from pathlib import Path
 
 START_SECONDS = 90
@@ -114,6 +117,9 @@ class Broker:
     def kill_another(self) -> None:
         """Does nothing: only a cluster has another node."""
 
+    def settle(self) -> None:
+        """Does nothing: a single broker has applied the changes that it has confirmed."""
+
     def control(self, verb: str) -> None:
         """Runs stop, kill9, start or restart. After a start, waits until the broker responds."""
         if verb in ("stop", "restart"):
@@ -208,6 +214,20 @@ class Cluster:
                 node.stop(signal.SIGKILL)
                 print(f"killed the node on {node.bootstrap}", flush=True)
 
+    def settle(self) -> None:
+        """Waits until every running node has applied the metadata that any of them has.
+
+        A change is certain only at the node that answered, and a client may ask another one next.
+        """
+        applied = {node: _applied_offset(node) for node in self.nodes}
+        newest = max(applied.values())
+        deadline = time.monotonic() + START_SECONDS
+        for node in (node for node, offset in applied.items() if offset < newest):
+            while node.alive and _applied_offset(node) < newest:
+                if time.monotonic() > deadline:
+                    raise RuntimeError(f"{node.bootstrap} lacks the metadata up to offset {newest}")
+                time.sleep(0.005)
+
     def died(self) -> str:
         with self.lock:
             return "".join(node.died() for node in self.nodes)
@@ -297,6 +317,20 @@ def answers(port: int) -> int:
             )[0]
     except OSError:
         return 0
+
+
+def _applied_offset(node: Klamm) -> int:
+    """The last offset of the metadata log that `node` has applied; -1 while it does not answer."""
+    try:
+        url = f"http://{node.settings['http.listener']}/metrics"
+        with urllib.request.urlopen(url, timeout=5) as response:
+            page = response.read()
+    except (OSError, http.client.HTTPException):
+        return -1
+    found = re.search(
+        rb"\nkafka_server_brokermetadatametrics_last_applied_record_offset (\d+)", page
+    )
+    return int(found[1]) if found else -1
 
 
 def _ask(connection: socket.socket, api_key: int, version: int, body: bytes) -> bytes:

@@ -1,4 +1,4 @@
-"""HTTP hook on localhost that lets tests control the broker: POST /restart, /stop, /start, /kill9.
+"""HTTP hook on localhost that lets tests control the broker: POST /restart, /stop, /start, /kill9, /settle.
 
 The response is sent when the action is complete, so tests need no sleeps.
 """
@@ -22,6 +22,8 @@ class Control:
                     with lock:
                         if verb.startswith("followers/"):
                             followers.step(broker, *verb.split("/")[1:])
+                        elif verb == "settle":
+                            broker.settle()
                         elif verb in VERBS:
                             broker.control(verb)
                         else:

@@ -25,6 +25,7 @@ def step(cluster, name: str, topic: str) -> None:
     if name == "create":
         klamm(f"config alter --broker-defaults --add-config {SELECTOR}={RACK_AWARE}")
         klamm(f"topic create {topic} --replica-assignment 1:2:3")
+        cluster.settle()
     elif name == "check":
         sent = [_sent_bytes(node, topic) for node in cluster.nodes[:3]]
         if sent[:2] != [0, 0] or sent[2] == 0:

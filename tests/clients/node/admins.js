@@ -2,11 +2,12 @@
 
 import { shared } from './groups.js'
 import { made, numbers, readAll, sendNumbers, values } from './reading.js'
-import { equal, eventually, isTrue, nodes, refused, unique } from './suite.js'
+import { equal, eventually, isTrue, nodes, refused, settle, unique } from './suite.js'
 
 async function topics (client) {
   const topic = await made(client, 'topics', 3)
   await client.createPartitions(topic, 5)
+  await settle()
   await eventually('five partitions', async () => (await client.topics()).get(topic) === 5)
   await sendNumbers(client, topic, 0, 1, 4)
   await client.deleteTopic(topic)

@@ -1,10 +1,11 @@
 // Helpers that create topics, write records and wait for reads.
 
-import { equal, eventually, nodes, unique } from './suite.js'
+import { equal, eventually, nodes, settle, unique } from './suite.js'
 
 export async function made (client, stem, partitions = 1, configs = {}) {
   const topic = unique(stem)
   await client.createTopic(topic, partitions, configs, nodes)
+  await settle()
   await eventually('the topic is listed', async () => (await client.topics()).get(topic) === partitions)
   return topic
 }

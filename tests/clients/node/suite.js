@@ -106,6 +106,11 @@ export async function control (verb) {
   isTrue(answer.ok, `broker control ${verb}: ${await answer.text()}`)
 }
 
+// Waits until all nodes of a cluster know the changes so far.
+export async function settle () {
+  if (nodes > 1) await control('settle')
+}
+
 function brief (value) {
   const text = inspect(value, { depth: 4, breakLength: Infinity, maxArrayLength: 20 })
   return text.length > 300 ? text.slice(0, 300) + '…' : text

@@ -3,7 +3,7 @@
 from adapters import Refused
 from groups import Member, shared
 from reading import made, numbers, read_all, send_numbers, take, values
-from suite import NODES, equal, eventually, unique
+from suite import NODES, equal, eventually, settle, unique
 
 
 def topics(client):
@@ -11,6 +11,7 @@ def topics(client):
     eventually("the topic is listed", lambda: topic in client.topics())
     equal(3, client.partitions(topic), "partitions")
     client.create_partitions(topic, 5)
+    settle()
     eventually("five partitions", lambda: client.partitions(topic) == 5)
     send_numbers(client, topic, 0, 1, partition=4)
     client.delete_topic(topic)

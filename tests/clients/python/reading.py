@@ -3,7 +3,7 @@
 import time
 
 from adapters import Refused
-from suite import NODES, PATIENCE, eventually, unique
+from suite import NODES, PATIENCE, eventually, settle, unique
 
 TOPIC_ALREADY_EXISTS = 36
 
@@ -17,6 +17,7 @@ def made(client, stem: str, partitions: int = 1, **options) -> str:
         # If a node is killed before it answers, the client's retry finds the topic.
         if error.code != TOPIC_ALREADY_EXISTS:
             raise
+    settle()
     eventually(
         "the topic is listed",
         lambda: topic in client.topics() and client.partitions(topic) == partitions,

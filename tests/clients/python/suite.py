@@ -90,6 +90,12 @@ def control(verb: str, broker: str = "BROKER_CONTROL") -> None:
         raise AssertionError(f"broker control {verb}: {error.read().decode()}") from None
 
 
+def settle() -> None:
+    """Waits until all nodes of a cluster know the changes so far."""
+    if NODES > 1:
+        control("settle")
+
+
 def _brief(value) -> str:
     text = repr(value)
     return text if len(text) <= 300 else text[:300] + "…"

@@ -3,6 +3,7 @@
 import time
 
 import confluent_kafka as ck
+import suite
 from confluent_kafka import admin as ca
 
 from . import Ack, Group, Record, Refused
@@ -65,7 +66,13 @@ class Client:
 
     def create_topic(self, name, partitions=1, configs=None, replicas=1):
         topic = ca.NewTopic(name, partitions, replicas, config=configs or {})
-        _result(self.admin.create_topics([topic], request_timeout=30)[name])
+        try:
+            _result(self.admin.create_topics([topic], request_timeout=30)[name])
+        except Refused as error:
+            # Unlike other clients, librdkafka does not repeat a request whose node was killed.
+            if error.code != ck.KafkaError._TRANSPORT or suite.NODES == 1:
+                raise
+            _result(self.admin.create_topics([topic], request_timeout=30)[name])
 
     def delete_topic(self, name):
         _result(self.admin.delete_topics([name], request_timeout=30)[name])

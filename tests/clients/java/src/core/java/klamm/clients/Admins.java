@@ -67,6 +67,7 @@ final class Admins {
                 Expect.isTrue(List.of(partition.inSyncReplicas()).contains(partition.leader()), "the leader is in sync");
             });
             get(admin.createPartitions(Map.of(topic, NewPartitions.increaseTo(5))).all());
+            Cluster.settle();
             Expect.eventually("five partitions", () -> {
                 try (KafkaConsumer<String, String> fresh = Cluster.consumer()) {
                     return fresh.partitionsFor(topic).size() == 5;
@@ -74,14 +75,17 @@ final class Admins {
             });
             Cluster.send(topic, 4, "in a partition that was added");
             get(admin.deleteTopics(List.of(topic)).all());
+            Cluster.settle();
             Expect.eventually("the topic is gone", () -> !get(admin.listTopics().names()).contains(topic));
         }
         String again = topic("topics", 1);
         Cluster.send(again, 0, "of the first life");
         try (Admin admin = Cluster.admin()) {
             get(admin.deleteTopics(List.of(again)).all());
+            Cluster.settle();
             Expect.eventually("the topic is gone", () -> !get(admin.listTopics().names()).contains(again));
             get(admin.createTopics(List.of(new org.apache.kafka.clients.admin.NewTopic(again, 1, (short) 1))).all());
+            Cluster.settle();
         }
         Expect.equal(0L, Cluster.send(again, 0, "of the second life").offset(), "first offset of a recreated topic");
         Expect.equal(List.of("of the second life"), Cluster.values(Cluster.readAll(again, 1)), "values of a recreated topic");
@@ -140,6 +144,7 @@ final class Admins {
     private static void alter(Admin admin, ConfigResource resource, OpType type, String key, String value) throws Exception {
         Collection<AlterConfigOp> ops = List.of(new AlterConfigOp(new ConfigEntry(key, value), type));
         get(admin.incrementalAlterConfigs(Map.of(resource, ops)).all());
+        Cluster.settle();
     }
 
     private static void deleteRecords() throws Exception {

@@ -56,7 +56,15 @@ final class Cluster {
                 throw failed;
             }
         }
+        settle();
         return name;
+    }
+
+    /** Waits until all nodes of a cluster know the changes so far. */
+    static void settle() throws IOException, InterruptedException {
+        if (NODES > 1) {
+            control("settle");
+        }
     }
 
     static Admin admin() {

@@ -55,9 +55,11 @@ final class Guarded {
         ScramCredentialInfo info = new ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 8192);
         try (Admin admin = Cluster.admin()) {
             get(admin.alterUserScramCredentials(List.of(new UserScramCredentialUpsertion(user, info, "secret"))).all());
+            Cluster.settle();
             Expect.eventually("the credential is described", () -> get(admin.describeUserScramCredentials().all()).containsKey(user)
                 && get(admin.describeUserScramCredentials(List.of(user)).description(user)).credentialInfos().equals(List.of(info)));
             get(admin.alterUserScramCredentials(List.of(new UserScramCredentialDeletion(user, ScramMechanism.SCRAM_SHA_256))).all());
+            Cluster.settle();
             Expect.eventually("the credential is gone", () -> !get(admin.describeUserScramCredentials().all()).containsKey(user));
         }
     }
@@ -70,6 +72,7 @@ final class Guarded {
         try (Admin admin = Cluster.admin()) {
             var set = new ClientQuotaAlteration.Op("producer_byte_rate", 20_000.0);
             get(admin.alterClientQuotas(List.of(new ClientQuotaAlteration(entity, List.of(set)))).all());
+            Cluster.settle();
             Expect.eventually("the quota is described",
                 () -> get(admin.describeClientQuotas(filter).entities()).equals(Map.of(entity, Map.of("producer_byte_rate", 20_000.0))));
             String topic = topic("quota", 1);
@@ -82,6 +85,7 @@ final class Guarded {
             }
             var unset = new ClientQuotaAlteration.Op("producer_byte_rate", null);
             get(admin.alterClientQuotas(List.of(new ClientQuotaAlteration(entity, List.of(unset)))).all());
+            Cluster.settle();
             Expect.eventually("the quota is gone", () -> get(admin.describeClientQuotas(filter).entities()).isEmpty());
         }
     }

@@ -100,6 +100,7 @@ final class ModernGroups {
             ops.add(new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET));
             Cluster.map(configs).forEach((name, value) -> ops.add(new AlterConfigOp(new ConfigEntry(name, value), AlterConfigOp.OpType.SET)));
             get(admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.GROUP, group), ops)).all());
+            Cluster.settle();
         }
         var properties = Cluster.properties("group.id", group, "share.acknowledgement.mode", "explicit");
         var consumer = new KafkaShareConsumer<>(properties, new StringDeserializer(), new StringDeserializer());

@@ -67,6 +67,7 @@ public final class Newest {
             Expect.equal(byName.topicId(), get(admin.listTopics().listings()).stream().filter(listing -> listing.name().equals(topic))
                 .findFirst().orElseThrow().topicId(), "id in the list");
             get(admin.deleteTopics(org.apache.kafka.common.TopicCollection.ofTopicIds(List.of(byName.topicId()))).all());
+            Cluster.settle();
             Expect.fails(UnknownTopicOrPartitionException.class, "This server does not host this topic-partition.", () -> {
                 Expect.eventually("gone", () -> !get(admin.listTopics().names()).contains(topic));
                 return get(admin.describeTopics(List.of(topic)).allTopicNames());
