@@ -10,6 +10,7 @@ use super::table::Row;
 use super::{Judge, judge};
 use crate::mishaps::history::{Ending, Event, History, LinkHistory, Loss, Outcome, Reading};
 use crate::mishaps::history::{RecordId, Register, Span, Time, Update};
+use crate::mishaps::network::foreign::REMOVED_TOMBSTONE;
 use crate::mishaps::plan::{Partition, Plan, Topic};
 use klamm_base::ids::Offset;
 
@@ -93,7 +94,9 @@ impl Rules<'_> {
             let promised = source.writes[id]
                 .offset
                 .and(self.source.promised_offset(id));
-            if promised.is_some() && self.is_complete(write.partition) {
+            // A mirror may get any of these tombstones, or none.
+            let may_be_hidden = write.key == Some(REMOVED_TOMBSTONE);
+            if promised.is_some() && !may_be_hidden && self.is_complete(write.partition) {
                 write.span = span;
             } else if write.partition.0 != Topic::Forwarded || self.link.ending == Ending::Mirroring
             {

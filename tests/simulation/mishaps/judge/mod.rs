@@ -225,8 +225,7 @@ impl<'a> Judge<'a> {
         let history = self.history;
         let mut by_key = BTreeMap::<u64, Vec<(RecordId, &Write)>>::new();
         for (id, write) in writes_of(history, reading) {
-            // That key never has a value, and a mirror may get any of its tombstones, or none.
-            if let Some(key) = write.key.filter(|key| *key != REMOVED_TOMBSTONE) {
+            if let Some(key) = write.key {
                 by_key.entry(key.number()).or_default().push((id, write));
             }
         }
