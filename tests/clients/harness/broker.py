@@ -117,9 +117,6 @@ class Broker:
     def kill_another(self) -> None:
         """Does nothing: only a cluster has another node."""
 
-    def settle(self) -> None:
-        """Does nothing: a single broker has applied the changes that it has confirmed."""
-
     def control(self, verb: str) -> None:
         """Runs stop, kill9, start or restart. After a start, waits until the broker responds."""
         if verb in ("stop", "restart"):
@@ -160,6 +157,13 @@ class Klamm(Broker):
             *self.options,
             *settings,
         ]
+
+    def metric(self, series: str) -> list:
+        """The value of `series`, or nothing if this node of a cluster does not have it."""
+        url = f"http://{self.settings['http.listener']}/metrics"
+        with urllib.request.urlopen(url, timeout=30) as response:
+            page = response.read().decode()
+        return [int(it) for it in re.findall(rf"\n{re.escape(series)} (-?\d+)", page)]
 
 
 class Cluster:
@@ -221,6 +225,8 @@ class Cluster:
         """
         applied = {node: _applied_offset(node) for node in self.nodes}
         newest = max(applied.values())
+        if newest < 0:
+            raise RuntimeError(f"no node reports its metadata offset, see {self.log}")
         deadline = time.monotonic() + START_SECONDS
         for node in (node for node, offset in applied.items() if offset < newest):
             while node.alive and _applied_offset(node) < newest:
@@ -320,17 +326,12 @@ def answers(port: int) -> int:
 
 
 def _applied_offset(node: Klamm) -> int:
-    """The last offset of the metadata log that `node` has applied; -1 while it does not answer."""
+    """The last offset of the metadata log that `node` has applied; -1 if it is down or starting."""
     try:
-        url = f"http://{node.settings['http.listener']}/metrics"
-        with urllib.request.urlopen(url, timeout=5) as response:
-            page = response.read()
+        found = node.metric("kafka_server_brokermetadatametrics_last_applied_record_offset")
     except (OSError, http.client.HTTPException):
         return -1
-    found = re.search(
-        rb"\nkafka_server_brokermetadatametrics_last_applied_record_offset (\d+)", page
-    )
-    return int(found[1]) if found else -1
+    return max(found, default=-1)
 
 
 def _ask(connection: socket.socket, api_key: int, version: int, body: bytes) -> bytes:

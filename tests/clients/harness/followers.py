@@ -4,10 +4,8 @@ Node 1 leads the topic. The consumer is in `rack-3`, with node 3. `kill9` kills 
 writes the records 0 and 1.
 """
 
-import re
 import signal
 import subprocess
-import urllib.request
 
 SELECTOR = "replica.selector.class"
 RACK_AWARE = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
@@ -41,6 +39,4 @@ def step(cluster, name: str, topic: str) -> None:
 
 
 def _sent_bytes(node, topic: str) -> int:
-    page = urllib.request.urlopen(f"http://{node.settings['http.listener']}/metrics").read()
-    series = rf'^kafka_server_brokertopicmetrics_bytesout_total{{topic="{topic}"}} (\d+)'
-    return sum(map(int, re.findall(series, page.decode(), re.MULTILINE)))
+    return sum(node.metric(f'kafka_server_brokertopicmetrics_bytesout_total{{topic="{topic}"}}'))

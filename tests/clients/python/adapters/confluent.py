@@ -29,6 +29,8 @@ def _result(future):
 
 def _from_leader(query):
     """Repeats `query(seconds)`: librdkafka picks the leader once, and waits for it even if it is dead."""
+    if suite.NODES == 1:
+        return query(30)
     deadline = time.monotonic() + 30
     while True:
         try:
