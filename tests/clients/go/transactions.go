@@ -1,6 +1,9 @@
 package main
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Transactions are atomic for read_committed consumers.
 var transactions = []Promise{
@@ -23,6 +26,11 @@ func committed(client Client, topic string) []string {
 	return values(got)
 }
 
+// awaitCommitted waits, because the markers are written after the response to a commit.
+func awaitCommitted(client Client, topic string, expected ...string) {
+	eventually("exactly "+brief(expected)+" are read", func() bool { return slices.Equal(expected, committed(client, topic)) })
+}
+
 func transactional(client Client, id string) Producer {
 	producer, err := client.Producer(ProducerOptions{transactional: id})
 	must(err, "producer")
@@ -43,7 +51,7 @@ func commit(client Client) error {
 	sendIn(producer, topic, "b")
 	equal([]string{}, committed(client, topic), "values before the commit")
 	must(producer.Commit(), "commit")
-	equal([]string{"a", "b"}, committed(client, topic), "values after the commit")
+	awaitCommitted(client, topic, "a", "b")
 	return nil
 }
 
@@ -59,7 +67,7 @@ func abort(client Client) error {
 		sendIn(producer, topic, "dropped "+number)
 		must(producer.Abort(), "abort")
 	}
-	equal([]string{"kept 0", "kept 1", "kept 2"}, committed(client, topic), "values")
+	awaitCommitted(client, topic, "kept 0", "kept 1", "kept 2")
 	return nil
 }
 
@@ -78,7 +86,7 @@ func fencing(client Client) error {
 		err = old.Commit()
 	}
 	isTrue(err != nil, "the old producer was not fenced")
-	equal([]string{"of the new"}, committed(client, topic), "values")
+	awaitCommitted(client, topic, "of the new")
 	go old.Close() // closing a fenced producer may hang
 	return nil
 }

@@ -97,7 +97,7 @@ def offsets(client):
     eventually(
         "the offset is committed", lambda: (consumer.committed(source, 0) or (None,))[0] == 5
     )
-    equal([b"carried"], committed(client, target), "values after the commit")
+    eventually("the committed record is read", lambda: committed(client, target) == [b"carried"])
     producer.close()
     consumer.close()
 

@@ -112,7 +112,7 @@ final class Transactions {
             producer.commitTransaction();
             Expect.equal(5L, consumer.committed(Set.of(partition)).get(partition).offset(), "offset after the commit");
         }
-        Expect.equal(List.of("carried"), committed(to), "values after the commit");
+        Expect.eventually("the committed record is read", () -> committed(to).equals(List.of("carried")));
     }
 
     private static void restart() throws Exception {
