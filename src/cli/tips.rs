@@ -3,6 +3,7 @@
 use std::sync::OnceLock;
 
 use klamm_base::ErrorCode;
+use klamm_base::metadata::access::principals::user_as_typed;
 use klamm_base::words::quoted;
 use klamm_client::balance::STATE_SUBJECT;
 use klamm_client::bucket::{OWNER_SUBJECT, POINTS_SUBJECT};
@@ -16,6 +17,9 @@ static USER: OnceLock<String> = OnceLock::new();
 
 /// The principal of a connection without a login.
 const ANONYMOUS: &str = "ANONYMOUS";
+
+/// Stands for the user of a token, which only the broker reads.
+pub const UNKNOWN_USER: &str = "USER";
 
 const UPGRADE: &str = "this command needs a current release of klamm: upgrade all nodes first";
 
@@ -35,7 +39,7 @@ pub fn command() -> &'static str {
 }
 
 pub fn remember_user(name: Option<&str>) {
-    let _ = USER.set(name.unwrap_or(ANONYMOUS).to_owned());
+    let _ = USER.set(user_as_typed(name.unwrap_or(ANONYMOUS)));
 }
 
 /// What to do about an error; `None` if it has another cause.
@@ -136,7 +140,7 @@ fn subject_right(message: &str) -> Option<String> {
     };
     Some(format!(
         "an administrator can allow this: klamm acl allow {} {} {resource}",
-        quoted(user.strip_prefix("User:")?),
+        quoted(&user_as_typed(user.strip_prefix("User:")?)),
         quoted(&operation.to_ascii_lowercase().replace('_', "-"))
     ))
 }
@@ -205,6 +209,7 @@ fn right(code: ErrorCode, subject: &str, command: &str, user: &str) -> Option<St
     };
     let login = match user {
         ANONYMOUS => "log in with --user NAME; or ",
+        UNKNOWN_USER => "'klamm whoami' shows your user and groups; ",
         _ => "",
     };
     Some(format!(

@@ -50,6 +50,7 @@ pub mod registered;
 pub mod registry;
 pub mod restores;
 pub mod retry;
+mod session;
 pub mod share;
 pub mod status;
 pub mod times;

@@ -112,9 +112,9 @@ async fn confirm(caller: &Caller, insists: bool, change: Change<'_>) -> Result<V
     if insists {
         return Ok(Vec::new());
     }
-    let principal = caller.session.principal().to_string();
     let author = Author {
-        user: principal.strip_prefix("User:").map(str::to_owned),
+        user: Some(caller.session.principal().name().to_owned()),
+        groups: caller.session.groups().clone(),
         host: caller.session.origin().peer.ip(),
     };
     let review = review(caller.client(), &author, &change).await?;

@@ -22,6 +22,11 @@ pub fn was_secured(disk: &dyn Disk, first_dir: &Path) -> bool {
     disk.exists(&path(first_dir))
 }
 
+/// Whether the node of this data directory read the groups in tokens at its last start.
+pub(super) fn had_groups(disk: &dyn Disk, first_dir: &Path) -> bool {
+    read(disk, &path(first_dir)).is_some_and(|it| it.has_groups())
+}
+
 /// An open node has no file. Without a readable one, the copy in the metadata decides.
 fn read(disk: &dyn Disk, path: &Path) -> Option<Protection> {
     let bytes = disk.read(path).ok()?;

@@ -11,11 +11,14 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::{Machine, StartError, Upkeep, last_start, others};
+use klamm_base::config::def::sasl::{GROUPS_CLAIM, USER_PREFIX};
 use klamm_base::config::protection::DOWNGRADE;
 use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
 use klamm_base::disk::{Disk, GuardedDisk};
+use klamm_base::metadata::access::principals::GROUP;
 use klamm_base::system::system;
 use klamm_base::tasks::{blocking, catching, spawn_vital_thread, step_aside};
+use klamm_base::visible::escaped;
 use klamm_broker::membership::lifecycle::{self, Registration};
 use klamm_broker::{Broker, cluster_view::publisher, upkeep::periodic};
 use klamm_controller::RunningController;
@@ -40,6 +43,19 @@ pub(super) fn warn_about(settings: &Settings) {
             );
         }
     }
+    for listener in config.network.listeners() {
+        let oauth = config.listener(&listener.name).and_then(|it| it.oauth());
+        if let Some(oauth) = oauth
+            && oauth.lacks_user_prefix()
+            && config.authorizer.is_enabled()
+        {
+            warn!(
+                listener = listener.name,
+                claim = oauth.sasl_oauthbearer_sub_claim_name,
+                "a token that names a user of this cluster, such as admin, gets the rights of that user; set {USER_PREFIX}, for example to sso:, and add it to the ACLs of the provider's users. An empty value confirms that the names are the same users"
+            );
+        }
+    }
     if config.cluster.security_downgrade_enable {
         warn!(
             "{DOWNGRADE} is set, so a missing key can open this node; remove it after this start"
@@ -49,6 +65,9 @@ pub(super) fn warn_about(settings: &Settings) {
 
 /// Keeps the protection and the cluster secret of a node that has joined, for its next start.
 pub(super) fn keep_security(broker: &Broker, disk: &dyn Disk, first_dir: &Path) {
+    if broker.protection().has_groups() && !last_start::had_groups(disk, first_dir) {
+        log_rules_for_groups(broker);
+    }
     last_start::record(disk, first_dir, broker.protection());
     let secret = broker.peers.secret();
     if let Err(error) = secret.replace_outdated() {
@@ -57,6 +76,25 @@ pub(super) fn keep_security(broker: &Broker, disk: &dyn Disk, first_dir: &Path) 
     if secret.get().is_some_and(|it| it.previous.is_some()) {
         warn!(
             "this node still accepts the previous cluster secret; remove it when all nodes have the new one"
+        );
+    }
+}
+
+/// Rules for groups may have been stored, or copied from Kafka, long before they had an effect.
+fn log_rules_for_groups(broker: &Broker) {
+    const LINES: usize = 100;
+    let image = broker.metadata.image();
+    let acls = image.access().acls().map(|(_, acl)| acl);
+    let mut of_groups = acls.filter(|acl| acl.principal.starts_with(GROUP));
+    for acl in of_groups.by_ref().take(LINES) {
+        let rule = acl.to_string();
+        warn!(rule = %escaped(&rule), "{GROUPS_CLAIM} is now set, so this stored rule takes effect");
+    }
+    let count = of_groups.count();
+    if count > 0 {
+        warn!(
+            count,
+            "further rules for groups take effect; `klamm acl list` shows them"
         );
     }
 }

@@ -16,6 +16,8 @@ fields! {
         peer: StrBytes,
         /// The name of its principal; null if it is anonymous.
         user: Option<StrBytes>,
+        /// The groups in its token. Nodes accept none before level 4.
+        [tag 0] groups: Vec<StrBytes> = Vec::new(),
     }
 }
 

@@ -25,6 +25,7 @@ pub mod replicas;
 pub mod replication;
 pub mod restores;
 pub mod schema_ids;
+pub mod session;
 pub mod shape;
 pub mod share;
 pub mod share_state;

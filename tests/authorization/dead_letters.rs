@@ -7,6 +7,7 @@ use kafka_protocol::messages::{
 use klamm_base::ErrorCode::{InvalidConfig, TopicAuthorizationFailed};
 
 use crate::authorization::rights::{ALLOW, DENY, acl, create, log_in, secured};
+use crate::authorization::tokens;
 use crate::support::Client;
 use crate::support::everyday::{error, text, topic_name};
 use crate::support::process::BrokerProcess;
@@ -24,6 +25,7 @@ impl Queue {
     fn start() -> Self {
         let settings = secured(["worker".into(), "tuner".into()]);
         let mut settings = Vec::from_iter(settings.iter().map(String::as_str));
+        settings.extend(tokens::settings());
         settings.push("errors.deadletterqueue.auto.create.topics.enable=true");
         let queue = Self(BrokerProcess::start(&settings));
         let mut admin = queue.connect("admin");
@@ -163,4 +165,30 @@ fn a_worker_that_is_denied_the_dead_letter_topic_gets_no_records() {
     queue.rule("worker", DENY, "WRITE topic dlq.jobs");
     let mut worker = Session::on(queue.connect("worker"), "jobs");
     assert_eq!(worker.fetch(1, 100), Err(TopicAuthorizationFailed));
+}
+
+#[test]
+fn groups_of_the_owner_only_deny() {
+    let queue = Queue::start();
+    queue.connect("admin").create_topic("dlq.jobs", &[]);
+    for right in [
+        "ALTER_CONFIGS group workers",
+        "WRITE topic dlq.jobs",
+        "READ topic jobs",
+    ] {
+        queue.rule("Group:ops", ALLOW, right);
+    }
+    let mut ann = Client::connect(queue.0.address());
+    tokens::log_in(&mut ann, &tokens::token("ann", &["ops", "CN=interns,O=x"]));
+    assert_eq!(
+        try_configure(&mut ann, GROUP_TYPE, GROUP, &[TOPIC, COPY]),
+        Err(TopicAuthorizationFailed)
+    );
+    queue.rule("sso:ann", ALLOW, "WRITE topic dlq.jobs");
+    configure(&mut ann, GROUP_TYPE, GROUP, &[TOPIC, COPY]);
+    queue.rule("Group:CN=interns,O=x", DENY, "WRITE topic dlq.jobs");
+    queue.reject();
+    queue
+        .0
+        .wait_until_it_says("lacks the right WRITE on dlq.jobs");
 }

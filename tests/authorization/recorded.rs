@@ -12,7 +12,7 @@ use klamm_broker::api::table::for_clients;
 use crate::authorization::rights::{self, ALLOW, DENY, acl, log_in};
 use crate::authorization::row::{Row, World};
 use crate::authorization::{
-    cluster_requests, data_requests, group_requests, share_requests, topic_requests,
+    cluster_requests, data_requests, group_requests, share_requests, tokens, topic_requests,
 };
 use crate::support::Client;
 use crate::support::everyday::text;
@@ -85,11 +85,13 @@ impl Stage<'_> {
         format!("{rights}{denied}")
     }
 
-    fn acls(&self, user: &str) -> Vec<AclCreation> {
-        let allowed = self.rights.iter().map(|right| acl(user, ALLOW, right));
+    fn acls(&self, user: &str, rules_for: RulesFor) -> Vec<AclCreation> {
+        let acl =
+            |permission, right| acl(&rules_for.principal(user, permission), permission, right);
+        let allowed = self.rights.iter().map(|right| acl(ALLOW, right));
         let denied = self.rights.last().filter(|_| self.is_denied);
         allowed
-            .chain(denied.map(|right| acl(user, DENY, right)))
+            .chain(denied.map(|right| acl(DENY, right)))
             .collect()
     }
 
@@ -98,12 +100,42 @@ impl Stage<'_> {
     }
 }
 
+/// To whom the rules are given.
+#[derive(Clone, Copy)]
+enum RulesFor {
+    Users,
+    /// Each user is in 200 groups. One of them has its rights, and another one its denial.
+    Groups,
+}
+
+impl RulesFor {
+    fn principal(self, user: &str, permission: i8) -> String {
+        match self {
+            Self::Users => user.to_owned(),
+            Self::Groups => format!("Group:{user}-{permission}"),
+        }
+    }
+
+    fn log_in(self, client: &mut Client, user: &str) {
+        match self {
+            Self::Users => log_in(client, user),
+            Self::Groups => {
+                let groups = Vec::from_iter((0..200).map(|number| format!("{user}-{number}")));
+                tokens::log_in(client, &tokens::token(user, &groups));
+            }
+        }
+    }
+}
+
 /// One user for each combination of rights.
-fn users(stages: &[Stage<'_>]) -> BTreeMap<String, (String, Vec<AclCreation>)> {
+fn users(
+    stages: &[Stage<'_>],
+    rules_for: RulesFor,
+) -> BTreeMap<String, (String, Vec<AclCreation>)> {
     let mut users = BTreeMap::new();
     for stage in stages {
         let user = format!("u{}", users.len());
-        let acls = stage.acls(&user);
+        let acls = stage.acls(&user, rules_for);
         users.entry(stage.title()).or_insert((user, acls));
     }
     users
@@ -137,11 +169,15 @@ fn prepare(admin: &mut Client) -> World {
 }
 
 /// The answers of a broker, by stage.
-fn answers(connect: impl Fn() -> Client, stages: &[Stage<'_>]) -> BTreeMap<String, String> {
+fn answers(
+    connect: impl Fn() -> Client,
+    stages: &[Stage<'_>],
+    rules_for: RulesFor,
+) -> BTreeMap<String, String> {
     let mut admin = connect();
     log_in(&mut admin, "admin");
     let world = prepare(&mut admin);
-    let users = users(stages);
+    let users = users(stages, rules_for);
     let acls: Vec<_> = users.values().flat_map(|(_, acls)| acls.clone()).collect();
     let count = acls.len();
     rights::create(&mut admin, acls);
@@ -156,7 +192,7 @@ fn answers(connect: impl Fn() -> Client, stages: &[Stage<'_>]) -> BTreeMap<Strin
         let title = stage.title();
         let client = clients.entry(title.clone()).or_insert_with(|| {
             let mut client = connect();
-            log_in(&mut client, &users[&title].0);
+            rules_for.log_in(&mut client, &users[&title].0);
             client
         });
         let mut shown = (stage.row.ask)(client, &world);
@@ -179,7 +215,7 @@ fn every_api_answers_like_kafka() {
     let stages = stages(&rows);
     if let Ok(kafka) = std::env::var("KLAMM_RECORD") {
         let kafka = kafka.parse().expect("an address");
-        let answers = answers(|| Client::connect(kafka), &stages);
+        let answers = answers(|| Client::connect(kafka), &stages, RulesFor::Users);
         let lines = answers
             .iter()
             .fold(String::new(), |mut lines, (title, shown)| {
@@ -190,13 +226,28 @@ fn every_api_answers_like_kafka() {
             Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/authorization/kafka-4.4.0.tsv");
         return std::fs::write(file, lines).expect("the file can be written");
     }
-    let names = users(&stages).into_values().map(|(user, _)| user);
+    let names = users(&stages, RulesFor::Users)
+        .into_values()
+        .map(|(user, _)| user);
     let node = rights::start(names, &[]);
-    let answers = answers(|| node.connect(), &stages);
+    assert_recorded(&answers(|| node.connect(), &stages, RulesFor::Users));
+}
+
+#[test]
+fn rules_for_groups_give_the_same_answers() {
+    let node = rights::start([], &tokens::settings());
+    assert_recorded(&answers(
+        || node.connect(),
+        &stages(&rows()),
+        RulesFor::Groups,
+    ));
+}
+
+fn assert_recorded(answers: &BTreeMap<String, String>) {
     let recorded = RECORDED.lines().filter_map(|line| line.rsplit_once('\t'));
     let recorded: BTreeMap<_, _> = recorded.collect();
     let mut wrong = String::new();
-    for (title, shown) in &answers {
+    for (title, shown) in answers {
         let kafka = recorded.get(&**title).copied().unwrap_or("not recorded");
         if kafka != shown {
             writeln!(wrong, "{title}: {shown}, but Kafka: {kafka}")
@@ -220,7 +271,9 @@ fn every_api_has_a_row() {
 /// With `--nocapture`, prints the login module for a Kafka broker whose answers are to be recorded.
 #[test]
 fn login_module_knows_every_user() {
-    let users = users(&stages(&rows())).into_values().map(|(user, _)| user);
+    let users = users(&stages(&rows()), RulesFor::Users)
+        .into_values()
+        .map(|(user, _)| user);
     let users: Vec<String> = std::iter::once("admin".to_owned()).chain(users).collect();
     let jaas = rights::jaas(users.clone());
     println!("{jaas}");

@@ -4,6 +4,7 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::{
     CreateAclsRequest, DescribeAclsRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
+use klamm_base::metadata::access::principals::from_typed;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 
 use crate::support::everyday::text;
@@ -59,7 +60,7 @@ pub fn connect(node: &TestNode, user: &str) -> Client {
     client
 }
 
-/// Parses an ACL such as `READ topic t`.
+/// Parses an ACL such as `READ topic t`, for a user or `Group:NAME`.
 pub fn acl(user: &str, permission: i8, right: &str) -> AclCreation {
     let [operation, kind, name] = right.split(' ').collect::<Vec<_>>()[..] else {
         panic!("{right}")
@@ -73,7 +74,7 @@ pub fn acl(user: &str, permission: i8, right: &str) -> AclCreation {
         .with_resource_type(kind.unwrap_or_else(|| panic!("{right}")) as i8)
         .with_resource_name(text(name))
         .with_resource_pattern_type(3)
-        .with_principal(text(&format!("User:{user}")))
+        .with_principal(text(&from_typed(user)))
         .with_host(text("*"))
         .with_operation(*operation.unwrap_or_else(|| panic!("{right}")) as i8)
         .with_permission_type(permission)

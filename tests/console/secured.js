@@ -9,9 +9,9 @@ import { HOSTILE, scenario } from "./harness.js";
 
 const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
 
-function tokenOf(sub) {
+function tokenOf(sub, groups) {
   const iat = Math.floor(Date.now() / 1000);
-  const claims = { sub, iss: "tests", aud: "klamm", iat, exp: iat + 600 };
+  const claims = { sub, groups, iss: "tests", aud: "klamm", iat, exp: iat + 600 };
   const signed = [{ alg: "RS256", kid: "1" }, claims]
     .map((it) => Buffer.from(JSON.stringify(it)).toString("base64url"))
     .join(".");
@@ -31,6 +31,7 @@ function start(node) {
     `sasl.oauthbearer.jwks.endpoint.url=file://${keys}`,
     "sasl.oauthbearer.expected.audience=klamm",
     "sasl.oauthbearer.expected.issuer=tests",
+    "sasl.oauthbearer.groups.claim.name=groups",
     "authorizer.class.name=StandardAuthorizer",
     "super.users=User:admin",
     "connection.failed.authentication.delay.ms=0",
@@ -108,6 +109,37 @@ scenario("an administrator creates a user, who sees only what the rules allow", 
     await user.click(`Delete ${HOSTILE}`);
     await user.confirm("Delete user");
     await user.sees("No users");
+    await page.goto("about:blank");
+  } finally {
+    await node.stop();
+  }
+});
+
+scenario("a rule for a group applies to its members, who see their groups", async (user, page) => {
+  const node = new Broker();
+  try {
+    await start(node);
+    node.shell("klamm topic create orders salaries --user admin --mechanism PLAIN");
+    user.expected.push("401", "403");
+    await user.open("acls", node.url);
+    await logIn(user, "admin", "secret");
+    await user.click("Add rule");
+    await user.field("User").fill("Group:sales team");
+    await user.field("Name").fill("orders");
+    await user.field("Read").check();
+    assert.match(await user.dialogCommand(), /allow 'Group:sales team' read/);
+    await user.confirm("Add rule");
+    await user.seesColumn("Rules", "User", ["Group:sales team"]);
+    await user.click("Log out");
+
+    await user.click("Token");
+    await user.page.getByRole("textbox", { name: "Token" }).fill(tokenOf("ann", ["sales team", HOSTILE]));
+    await user.click("Log in");
+    await user.goTo("Topics");
+    await user.seesColumn("Topics", "Name", ["orders"]);
+    await user.click("Your account");
+    const groups = await page.getByRole("list", { name: "Your groups" }).getByRole("listitem").allTextContents();
+    assert.deepEqual(groups, [`Group:${HOSTILE}`, "Group:sales team"]);
     await page.goto("about:blank");
   } finally {
     await node.stop();

@@ -14,6 +14,8 @@ use klamm_broker::server::shared::Shared;
 use klamm_web::{Node, Routes};
 
 use super::client::Http;
+use crate::authorization::rights::{ALLOW, DENY, acl};
+use crate::authorization::tokens;
 use crate::support::TestNode;
 use crate::support::everyday::text;
 
@@ -29,6 +31,11 @@ pub const SETTINGS: [&str; 6] = [
 
 pub fn node(more: &[&str]) -> TestNode {
     TestNode::start(&[&SETTINGS, more].concat())
+}
+
+/// For [`Rights`].
+pub fn node_with_tokens(more: &[&str]) -> TestNode {
+    node(&[&tokens::settings(), more].concat())
 }
 
 pub fn user(node: &TestNode, name: &str) -> Http {
@@ -51,6 +58,10 @@ pub fn allow(
         .with_host(text("*"))
         .with_operation(operation as i8)
         .with_permission_type(3);
+    create(node, acl);
+}
+
+fn create(node: &TestNode, acl: AclCreation) {
     let request = CreateAclsRequest::default().with_creations(vec![acl]);
     let created =
         node.block_on(async { web_node(node).privileged_client().send_any(&request).await });
@@ -100,7 +111,8 @@ pub enum Denied {
     Open,
 }
 
-/// Calls routes without a login, without rights, and with all rights, in this order.
+/// Calls routes without a login, without rights, with all rights denied to a group of the user, and with all
+/// rights, in this order.
 pub struct Rights<'a> {
     node: &'a TestNode,
     routes: Routes,
@@ -111,6 +123,10 @@ pub struct Rights<'a> {
 
 impl<'a> Rights<'a> {
     pub fn new(node: &'a TestNode) -> Self {
+        for resource in ["cluster kafka-cluster", "topic *", "group *", "subject *"] {
+            create(node, acl("sso:ann", ALLOW, &format!("ALL {resource}")));
+            create(node, acl("Group:interns", DENY, &format!("ALL {resource}")));
+        }
         Self {
             node,
             routes: routes(node),
@@ -140,21 +156,27 @@ impl<'a> Rights<'a> {
             if route.is_public { 200 } else { 401 },
             "{method} {path}"
         );
-        let (bob, admin) = (call(user(self.node, "bob")), call(user(self.node, "admin")));
+        let bob = call(user(self.node, "bob"));
+        let bearer = format!("Bearer {}", tokens::token("ann", &["interns"]));
+        let intern = call(Http::to(self.node.address()).with("authorization", &bearer));
+        let admin = call(user(self.node, "admin"));
+        assert_eq!(intern.status, bob.status, "{method} {path}: {intern:?}");
         let is_refusal = |body: &str| body.contains(r#""error_code":403"#);
         assert!(
             admin.status < 300 && !is_refusal(&admin.body),
             "{method} {path}: {admin:?}"
         );
-        let is_right = match denied {
-            Denied::Refused => bob.status == 403 || is_refusal(&bob.body),
-            Denied::Hidden(word) => admin.body.contains(word) && !bob.body.contains(word),
-            Denied::Open => bob.status == admin.status,
-        };
-        assert!(
-            is_right,
-            "{method} {path} must be {denied:?}: {bob:?}, and for admin {admin:?}"
-        );
+        for other in [bob, intern] {
+            let is_right = match denied {
+                Denied::Refused => other.status == 403 || is_refusal(&other.body),
+                Denied::Hidden(word) => admin.body.contains(word) && !other.body.contains(word),
+                Denied::Open => other.status == admin.status,
+            };
+            assert!(
+                is_right,
+                "{method} {path} must be {denied:?}: {other:?}, and for admin {admin:?}"
+            );
+        }
     }
 
     /// Fails unless all routes of a part were checked whose path is selected.

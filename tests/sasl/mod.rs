@@ -2,10 +2,10 @@
 //! session lasts.
 
 mod cluster;
-mod delegation_tokens;
+pub mod delegation_tokens;
 mod fuzz;
 mod libraries;
-mod login;
+pub mod login;
 pub mod oauthbearer;
 mod passwords;
 mod protocol;

@@ -78,7 +78,10 @@ fn log_in(broker: &BrokerProcess, token: &str) -> Result<i64, String> {
 }
 
 /// Starts a web server, and returns its port. `answer` returns the response for a path.
-fn provider(tls: Option<ServerConfig>, answer: impl Fn(&str) -> String + Send + 'static) -> u16 {
+pub fn provider(
+    tls: Option<ServerConfig>,
+    answer: impl Fn(&str) -> String + Send + 'static,
+) -> u16 {
     fn serve(mut stream: impl Read + Write, answer: impl Fn(&str) -> String) {
         let lines = BufReader::new(&mut stream).lines().map_while(Result::ok);
         let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();

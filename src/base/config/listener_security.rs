@@ -58,6 +58,14 @@ impl ListenerSecurity {
         self.protocol.has_sasl() || (self.protocol.has_tls() && needs_certificate)
     }
 
+    /// The keys for tokens; `None` if the listener accepts none.
+    pub fn oauth(&self) -> Option<&SaslConfig> {
+        const MECHANISM: &str = "OAUTHBEARER";
+        let mut enabled = self.sasl.sasl_enabled_mechanisms.iter();
+        let accepts_tokens = self.protocol.has_sasl() && enabled.any(|it| it == MECHANISM);
+        accepts_tokens.then(|| self.sasl_of(MECHANISM))
+    }
+
     /// The keys of SASL for one mechanism, for example `SCRAM-SHA-256`.
     pub fn sasl_of(&self, mechanism: &str) -> &SaslConfig {
         let own = self.of_mechanisms.get(&*mechanism.to_ascii_lowercase());

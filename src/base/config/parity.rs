@@ -75,6 +75,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("max.decompressed.message.bytes", "In Kafka, compaction and lookups by time fail on stored records above the limit. klamm checks only new records."),
     ("sasl.oauthbearer.expected.audience", "Kafka requires it together with `sasl.oauthbearer.jwks.endpoint.url`."),
     ("sasl.oauthbearer.expected.issuer", "Kafka requires it together with `sasl.oauthbearer.jwks.endpoint.url`."),
+    ("sasl.oauthbearer.user.prefix", "Only in klamm."),
+    ("sasl.oauthbearer.groups.claim.name", "Only in klamm."),
     ("group.streams.num.warmup.replicas", INTERNAL),
     ("group.streams.max.warmup.replicas", INTERNAL),
     ("group.streams.acceptable.recovery.lag", INTERNAL),

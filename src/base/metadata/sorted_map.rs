@@ -30,7 +30,7 @@ pub struct SortedMap<K, V> {
 
 /// The position after an entry, in the chunk of that entry. All zero before the first entry.
 #[derive(Clone, Copy, Default)]
-struct Place {
+pub struct Place {
     shelf: usize,
     chunk: usize,
     after: usize,
@@ -73,11 +73,16 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
         &'a self,
         is_before: F,
     ) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V, F> {
+        self.after(self.seek(is_before))
+    }
+
+    /// The entries after a place of this map.
+    pub fn after(&self, place: Place) -> impl Iterator<Item = (&K, &V)> + use<'_, K, V> {
         let Place {
             shelf,
             chunk,
             after,
-        } = self.seek(is_before);
+        } = place;
         let shelves = self.shelves[shelf..].iter().enumerate();
         let chunks = shelves.flat_map(move |(n, it)| &it[if n == 0 { chunk } else { 0 }..]);
         let entries = chunks
@@ -200,7 +205,7 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
     }
 
     /// The place after the last key for which `is_before` holds.
-    fn seek(&self, is_before: impl Fn(&K) -> bool) -> Place {
+    pub fn seek(&self, is_before: impl Fn(&K) -> bool) -> Place {
         let shelves = self
             .shelves
             .partition_point(|shelf| is_before(&shelf[0][0].0));

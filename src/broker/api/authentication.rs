@@ -161,6 +161,7 @@ impl Session {
         if identity.by_delegation_token {
             self.set_by_delegation_token();
         }
+        self.set_groups(identity.groups);
         self.authenticated_as(identity.principal);
         Ok(())
     }

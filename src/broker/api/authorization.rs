@@ -16,7 +16,7 @@ use klamm_base::ErrorCode;
 use klamm_base::metadata;
 use klamm_base::metadata::access::AclOperation::{self, *};
 use klamm_base::metadata::access::AclResourceType::{self, *};
-use klamm_network::security::authorizer::{Authorizer, Rule, Verdict};
+use klamm_network::security::authorizer::{Authorizer, Requester, Verdict};
 
 /// The name of the cluster in ACLs (`Resource.CLUSTER_NAME`).
 const CLUSTER_NAME: &str = "kafka-cluster";
@@ -36,14 +36,15 @@ impl Session {
         self.authorizer().is_some()
     }
 
-    fn verdict<'a>(
+    pub(super) fn verdict<'a>(
         &self,
         authorizer: &'a Authorizer,
         operation: AclOperation,
         kind: AclResourceType,
         name: &str,
     ) -> Verdict<'a> {
-        let (who, host) = (self.principal(), self.peer.ip());
+        let (groups, host) = (self.groups(), self.peer.ip());
+        let who = Requester::new(self.principal(), &groups);
         if kind == Subject {
             let topic = &self.broker.config().http.registry_topic;
             return authorizer.decide_on_subject(who, host, operation, name, topic);
@@ -56,6 +57,14 @@ impl Session {
     pub fn may(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> bool {
         self.authorizer()
             .is_none_or(|authorizer| self.decide(&authorizer, operation, kind, name))
+    }
+
+    /// Whether `super.users` has the user or one of its groups.
+    pub fn is_super_user(&self) -> bool {
+        let groups = self.groups();
+        let who = Requester::new(self.principal(), &groups);
+        self.authorizer()
+            .is_some_and(|it| it.super_user(who).is_some())
     }
 
     fn decide(
@@ -75,8 +84,9 @@ impl Session {
                 .access
                 .log_denial(now, who, operation, (kind, name), verdict.by);
             if !self.is_trying_out(operation, kind) {
-                let is_by_rule = matches!(verdict.by, Rule::Acl(_));
-                self.report(denied(self.principal(), operation, kind, name, is_by_rule));
+                let groups = self.groups();
+                let who = Requester::new(self.principal(), &groups);
+                self.report(denied(who, operation, kind, name, verdict.by));
             }
         }
         verdict.allowed
@@ -115,7 +125,9 @@ impl Session {
     /// Whether the client may do an operation on at least one resource (KIP-679).
     pub fn may_somewhere(&self, operation: AclOperation, kind: AclResourceType) -> bool {
         self.authorizer().is_none_or(|authorizer| {
-            authorizer.may_somewhere(self.principal(), self.peer.ip(), operation, kind)
+            let groups = self.groups();
+            let who = Requester::new(self.principal(), &groups);
+            authorizer.may_somewhere(who, self.peer.ip(), operation, kind)
         })
     }
 

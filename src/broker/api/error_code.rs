@@ -18,6 +18,7 @@ use klamm_protocol::node_state::DescribeNodeResponse;
 use klamm_protocol::peer::*;
 use klamm_protocol::repair::ReadReplicaResponse;
 use klamm_protocol::restores::{DescribeRestoreResponse, RestoreTopicResponse};
+use klamm_protocol::session::DescribeSessionResponse;
 use klamm_protocol::share::{
     DescribeShareGroupOffsetsResponse, ShareAcknowledgeResponse, ShareFetchResponse,
 };
@@ -144,6 +145,7 @@ first_errors! {
     SkipJobResponse: own;
     FindIdleWorkersResponse:;
     CallWorkersResponse:;
+    DescribeSessionResponse:;
     PeerHelloResponse: own;
     PeerProofResponse: own;
     JoinClusterResponse: own;

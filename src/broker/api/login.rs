@@ -165,6 +165,11 @@ impl Login {
         }
     }
 
+    /// When the client must have authenticated itself again.
+    pub fn expires(&self) -> Option<Instant> {
+        self.state.lock().done.as_ref()?.expires
+    }
+
     /// Whether the client may choose a mechanism now.
     pub fn may_begin(&self, now: Instant) -> bool {
         let state = self.state.lock();

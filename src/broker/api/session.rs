@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
+use arc_swap::{ArcSwap, Guard};
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -22,7 +23,7 @@ use klamm_base::events::Actor;
 use klamm_base::ids::BrokerId;
 use klamm_controller::ControllerHandle;
 use klamm_network::peer::secret::Greeting;
-use klamm_network::security::Principal;
+use klamm_network::security::{Groups, Principal};
 use klamm_protocol::header::RequestHeader;
 use klamm_protocol::peer::Purpose;
 use klamm_replica::fetch_route::Redirects;
@@ -49,6 +50,8 @@ pub struct Session {
     /// Frames of clients that must still authenticate themselves are not longer than this.
     login_frame_limit: usize,
     principal: OnceLock<Principal>,
+    /// Each login replaces them.
+    groups: ArcSwap<Groups>,
     /// Identifies the TLS connection, so that a proof cannot be passed on over another one.
     tls_binding: OnceLock<[u8; 32]>,
     /// The configuration of the TLS handshake.
@@ -88,6 +91,7 @@ pub struct Origin {
     pub local: SocketAddr,
     /// `None` if the client is anonymous.
     pub principal: Option<Principal>,
+    pub groups: Arc<Groups>,
 }
 
 /// Time for TLS and SASL after a connection was accepted.
@@ -184,6 +188,7 @@ impl Session {
             refused: OnceLock::new(),
             traffic: Traffic::default(),
             principal: OnceLock::new(),
+            groups: ArcSwap::new(Groups::none()),
             tls_binding: OnceLock::new(),
             tls_config: OnceLock::new(),
             is_tls_unchecked: AtomicBool::new(false),
@@ -207,6 +212,7 @@ impl Session {
         if let Some(principal) = &origin.principal {
             session.authenticated_as(principal.clone());
         }
+        session.set_groups(origin.groups.clone());
         session.login.free();
         let _ = session.vouched.set(());
         session
@@ -219,6 +225,7 @@ impl Session {
             peer: self.peer,
             local: self.local,
             principal: self.principal.get().cloned(),
+            groups: self.groups.load_full(),
         }
     }
 
@@ -241,6 +248,16 @@ impl Session {
     pub fn principal(&self) -> &Principal {
         static ANONYMOUS: LazyLock<Principal> = LazyLock::new(Principal::anonymous);
         self.principal.get().unwrap_or(&ANONYMOUS)
+    }
+
+    /// The groups that the client's token names.
+    #[inline]
+    pub fn groups(&self) -> Guard<Arc<Groups>> {
+        self.groups.load()
+    }
+
+    pub(super) fn set_groups(&self, groups: Arc<Groups>) {
+        self.groups.store(groups);
     }
 
     /// The controller, for changes that are recorded as those of this client.

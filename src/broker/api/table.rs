@@ -32,6 +32,7 @@ pub(super) mod requests {
     };
     pub use klamm_protocol::repair::ReadReplicaRequest;
     pub use klamm_protocol::restores::{DescribeRestoreRequest, RestoreTopicRequest};
+    pub use klamm_protocol::session::DescribeSessionRequest;
     pub use klamm_protocol::share::{
         DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
     };
@@ -192,6 +193,7 @@ macro_rules! each_api {
         SkipJob(SkipJobRequest) 0..=0 => share::jobs::skip [access: Commands];
         FindIdleWorkers(FindIdleWorkersRequest) 0..=0 => peer::workers::find [access: Nodes];
         CallWorkers(CallWorkersRequest) 0..=0 => peer::workers::call [access: Nodes];
+        DescribeSession(DescribeSessionRequest) 0..=0 => access::describe_session [access: Commands];
     } };
 }
 pub(super) use each_api;

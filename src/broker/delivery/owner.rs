@@ -3,36 +3,70 @@
 
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
+
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 use crate::Broker;
 use klamm_base::config::ShareGroupConfig;
 use klamm_base::metadata::access::AclOperation::{self, Create, Describe, Read, Write};
 use klamm_base::metadata::access::AclResourceType::{self, Cluster, Topic};
-use klamm_network::security::Principal;
+use klamm_network::security::authorizer::{Authorizer, Requester};
+use klamm_network::security::{Groups, Principal};
 
 pub const OWNER_KEY: &str = "errors.deadletterqueue.owner";
 pub const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 
-/// The value of [`OWNER_KEY`]: `User:alice from 10.0.0.7`. ACLs can depend on the address.
+/// Are percent-encoded in the names of groups.
+const SEPARATORS: &AsciiSet = &CONTROLS.add(b' ').add(b',').add(b'%');
+
+/// The value of [`OWNER_KEY`]: `User:alice from 10.0.0.7`, and with groups `… in ops,payments`. ACLs can
+/// depend on the address.
 #[derive(Debug, PartialEq)]
 pub struct Owner {
     pub principal: Principal,
+    pub groups: Arc<Groups>,
     pub host: IpAddr,
 }
 
 impl Owner {
     fn parse(text: &str) -> Option<Self> {
-        let (principal, host) = text.rsplit_once(" from ")?;
+        let (principal, rest) = text.rsplit_once(" from ")?;
+        let (host, groups) = rest.split_once(" in ").unwrap_or((rest, ""));
+        let names = groups.split_terminator(',');
+        let decoded = names.map(|name| percent_decode_str(name).decode_utf8().ok());
         Some(Self {
             principal: Principal::user(principal.strip_prefix("User:")?),
+            groups: Groups::named(&decoded.collect::<Option<Vec<_>>>()?),
             host: host.parse().ok()?,
+        })
+    }
+
+    /// The owner may have left its groups since, so they only deny.
+    pub fn may(
+        &self,
+        authorizer: &Authorizer,
+        operation: AclOperation,
+        kind: AclResourceType,
+        name: &str,
+    ) -> bool {
+        [&Groups::none(), &self.groups].into_iter().all(|groups| {
+            let who = Requester::new(&self.principal, groups);
+            authorizer
+                .decide(who, self.host, operation, kind, name)
+                .allowed
         })
     }
 }
 
 impl fmt::Display for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} from {}", self.principal, self.host.to_canonical())
+        write!(f, "{} from {}", self.principal, self.host.to_canonical())?;
+        for (index, name) in self.groups.names().enumerate() {
+            let separator = if index == 0 { " in " } else { "," };
+            write!(f, "{separator}{}", utf8_percent_encode(name, SEPARATORS))?;
+        }
+        Ok(())
     }
 }
 
@@ -76,15 +110,17 @@ impl<'a> OwnerRights<'a> {
         let (Some(owner), Some(authorizer)) = (&self.owner, self.broker.access.authorizer()) else {
             return Ok(());
         };
-        if authorizer
-            .decide(&owner.principal, owner.host, operation, kind, name)
-            .allowed
-        {
+        if owner.may(&authorizer, operation, kind, name) {
             return Ok(());
         }
+        let how = if owner.groups.is_empty() {
+            "grant it"
+        } else {
+            "grant it to the user itself, and remove the denials for its groups"
+        };
         Err(format!(
-            "{:?} has set them up, and lacks the right {} on {name}; grant it, or set {TOPIC_KEY} as another user",
-            owner.to_string(),
+            "{:?} has set them up, and lacks the right {} on {name}; {how}, or set {TOPIC_KEY} as another user",
+            format!("{} from {}", owner.principal, owner.host),
             operation.name()
         ))
     }
@@ -95,9 +131,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_user_name_cannot_choose_the_address() {
+    fn names_of_users_and_groups_cannot_choose_the_address() {
         let owner = Owner {
             principal: Principal::user("admin from 10.0.0.1"),
+            groups: Groups::named(&["a from 10.0.0.2", "CN=b,O=ü", "100%", "x in y"]),
             host: "::1".parse().unwrap(),
         };
         assert_eq!(Owner::parse(&owner.to_string()), Some(owner));

@@ -56,6 +56,7 @@ impl Shared {
                 listener: text(&origin.listener),
                 peer: text(&origin.peer.to_string()),
                 user: origin.principal.as_ref().map(|it| text(it.name())),
+                groups: origin.groups.names().map(text).collect(),
             };
             connection.send_version(&request, VERSION).await?;
         }

@@ -17,6 +17,7 @@ use klamm_base::metadata::access::AclResourceType::{Group, Subject, Topic, Trans
 use klamm_base::metadata::access::{Acl, AclOperation, AclPermission, AclResource, PatternType};
 use klamm_client::Client;
 use klamm_client::acls::mistakes::mistake;
+use klamm_client::acls::settings;
 use klamm_network::connection::ClientError;
 
 const RULES_PER_REQUEST: usize = 1000;
@@ -94,7 +95,9 @@ impl Copy {
                 "warning: this rule stops the producers in this cluster, too: {acl}"
             ));
         }
-        for (acl, why) in added.iter().filter_map(|it| Some((it, mistake(it)?))) {
+        let settings = settings::of_authorizer(client).await.unwrap_or_default();
+        let no_effect = |acl: &Acl| mistake(acl).or_else(|| settings.unused(&acl.principal));
+        for (acl, why) in added.iter().filter_map(|it| Some((it, no_effect(it)?))) {
             note(format!(
                 "warning: this rule has no effect here: {acl}; {why}"
             ));

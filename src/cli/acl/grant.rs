@@ -12,6 +12,7 @@ use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::{Format, note};
 use klamm_base::ErrorCode;
+use klamm_base::metadata::access::principals::as_typed;
 use klamm_base::metadata::access::{
     Acl, AclOperation, AclPermission, AclResourceType, PatternType,
 };
@@ -29,6 +30,7 @@ Examples:
   klamm acl allow alice write orders --transactional-id payments-1
   klamm acl allow alice read --subject 'orders-*'
   klamm acl allow alice create,alter --cluster
+  klamm acl allow Group:payments read,write 'payments-*'
   klamm acl allow '*' describe '*'"
 )]
 pub struct Allow {
@@ -38,24 +40,25 @@ pub struct Allow {
 
 #[derive(Args)]
 #[command(
-    after_help = "A rule that denies outweighs all that allow. It does not apply to super users.
+    after_help = "A rule that denies outweighs all that allow, also if it is for only one of the user's groups. It does not apply to super users.
 
 Examples:
   klamm acl deny alice delete '*'
+  klamm acl deny Group:contractors all salaries
   klamm acl deny '*' read salaries --from 10.1.0.0/16"
 )]
 pub struct Deny {
     #[command(flatten)]
     rules: Rules,
-    /// Add the rule even if a name looks like a pattern or a list, if the user is a super user, or if
-    /// it locks out the last administrator
+    /// Add the rule even if a name looks like a pattern or a list, if the user is a super user, if
+    /// the brokers read no groups, or if it locks out the last administrator
     #[arg(long, short)]
     yes: bool,
 }
 
 #[derive(Args)]
 struct Rules {
-    /// User, such as alice; '*' is everybody
+    /// User, such as alice; '*' is everybody, and Group:NAME each user whose token names this group
     #[arg(value_name = "USER", value_parser = rules::user)]
     user: String,
     /// What the user does: read, write, create, delete, alter, describe or another operation of
@@ -132,7 +135,7 @@ fn tip_for_subjects(acls: &[Acl]) -> Option<String> {
         (PatternType::Literal, topic) => format!("{topic}-key --subject {topic}-value"),
         (PatternType::Prefixed, prefix) => quoted(&format!("{prefix}*")),
     };
-    let user = quoted(acl.principal.strip_prefix("User:")?);
+    let user = quoted(as_typed(&acl.principal));
     Some(format!(
         "If the records have schemas, also run: klamm acl allow {user} {operations} --subject {subjects}"
     ))

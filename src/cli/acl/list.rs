@@ -7,6 +7,7 @@ use super::rules::{self, concerns};
 use super::wire::{self, Row};
 use crate::error::Result;
 use crate::output::{Format, Table};
+use klamm_base::metadata::access::principals::as_typed;
 use klamm_base::metadata::access::{Acl, AclPermission};
 use klamm_client::Client;
 
@@ -17,11 +18,12 @@ use klamm_client::Client;
 Examples:
   klamm acl list
   klamm acl list alice
+  klamm acl list Group:payments
   klamm acl list --topic orders
   klamm acl list --output json"
 )]
 pub struct List {
-    /// Show only the rules that concern this user
+    /// Show only the rules that concern this user, or Group:NAME
     #[arg(value_name = "USER", value_parser = rules::user)]
     user: Option<String>,
     /// Show only the rules that concern this topic
@@ -70,9 +72,8 @@ fn table(acls: &[Acl]) -> String {
             AclPermission::Allow => "allow",
             AclPermission::Deny => "deny",
         };
-        let user = acl.principal.strip_prefix("User:");
         table.row([
-            user.unwrap_or(&acl.principal).to_owned(),
+            as_typed(&acl.principal).to_owned(),
             rule.to_owned(),
             rules::word(acl.operation),
             acl.resource.to_string(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use clap::Args;
 
+use klamm_base::metadata::access::principals::{GROUP, USER, from_typed};
 use klamm_base::metadata::access::{
     Acl, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
@@ -89,19 +90,20 @@ fn resource(kind: AclResourceType, name: &str) -> AclResource {
     }
 }
 
-/// `alice` and `User:alice` are the same; `*` is everybody.
-pub fn principal(name: &str) -> String {
+/// `alice` and `User:alice` are the same.
+fn principal(name: &str) -> String {
     match name.starts_with("User:") {
         true => name.to_owned(),
         false => format!("User:{name}"),
     }
 }
 
-/// Parses the name of a user.
+/// Parses the name of a user, `*` for everybody, or `Group:NAME`.
 pub fn user(text: &str) -> Result<String, String> {
     match text.trim() {
-        "" | "User:" => Err("expected the name of a user, such as alice".into()),
-        name => Ok(principal(name)),
+        "" | USER => Err("expected the name of a user, such as alice".into()),
+        GROUP => Err("expected the name of a group, such as Group:payments".into()),
+        name => Ok(from_typed(name)),
     }
 }
 
@@ -294,7 +296,8 @@ mod tests {
         assert_eq!(user("alice").as_deref(), Ok("User:alice"));
         assert_eq!(user("User:alice").as_deref(), Ok("User:alice"));
         assert_eq!(user("*").as_deref(), Ok("User:*"));
-        assert!(user("").is_err());
+        assert_eq!(user("Group:ops").as_deref(), Ok("Group:ops"));
+        assert!(user("").is_err() && user("Group:").is_err());
         for ok in ["*", "10.0.0.1", "10.0.0.0/8", "::1"] {
             assert_eq!(host(ok).as_deref(), Ok(ok));
         }

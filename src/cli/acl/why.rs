@@ -1,36 +1,38 @@
 //! `klamm acl why`: decides like a broker, and says which rule decided.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use clap::Args;
 use serde::Serialize;
 
-use super::rules::{self, Resources, exists};
+use super::rules::{self, Resources, concerns, exists};
 use super::wire::{self, Row};
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
 use klamm_base::ErrorCode;
-use klamm_base::config::BrokerConfig;
+use klamm_base::metadata::access::principals::{GROUP, USER, as_typed};
 use klamm_base::metadata::access::{Acl, AclOperation, AclResource, AclResourceType};
 use klamm_base::visible::escaped;
 use klamm_client::Client;
-use klamm_client::acls::settings;
-use klamm_network::security::Principal;
-use klamm_network::security::authorizer::{Authorizer, Rule, Verdict};
+use klamm_client::acls::settings::{self, Settings};
+use klamm_network::security::authorizer::{Authorizer, Requester, Rule, Verdict};
+use klamm_network::security::{Groups, Principal};
 
 #[derive(Args)]
 #[command(
-    after_help = "The command reads the rules and the super users of the cluster, and decides like its brokers.
+    after_help = "The command reads the rules and the super users of the cluster, and decides like its brokers. The cluster does not store the groups of a user, so name them with --member-of; 'klamm whoami' shows them to that user.
 
 Examples:
   klamm acl why alice write orders
   klamm acl why alice read orders --group billing
+  klamm acl why sso:ann read payments-eu --member-of payments --member-of ops
   klamm acl why alice read --subject orders-value
   klamm acl why alice read orders --from 10.0.0.7 --output json"
 )]
 pub struct Why {
-    /// User, such as alice
+    /// User, such as alice; Group:NAME is a member of this group without rules of its own
     #[arg(value_name = "USER", value_parser = rules::user)]
     user: String,
     /// What the user wants to do
@@ -38,6 +40,9 @@ pub struct Why {
     operation: AclOperation,
     #[command(flatten)]
     resources: Resources,
+    /// Group that the user's token names; repeat it for each group
+    #[arg(long, value_name = "GROUP")]
+    member_of: Vec<String>,
     /// Address from which the user connects
     #[arg(long, value_name = "ADDRESS", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     from: IpAddr,
@@ -46,6 +51,7 @@ pub struct Why {
 #[derive(Serialize)]
 struct Answer {
     principal: String,
+    groups: Vec<String>,
     operation: &'static str,
     resource: String,
     allowed: bool,
@@ -70,7 +76,12 @@ impl Why {
             Err(error) => return Err(error.into()),
         };
         let authorizer = match acls {
-            Some(acls) => Some(authorizer(client, acls).await),
+            Some(acls) => {
+                let settings = settings(client).await;
+                self.warn(&settings, &acls, &resources);
+                let acls = acls.into_iter().map(Arc::new);
+                Some((Authorizer::new(&settings.config.authorizer, acls), settings))
+            }
             None => None,
         };
         let fitting = resources
@@ -94,10 +105,55 @@ impl Why {
         })
     }
 
-    fn answer(&self, authorizer: Option<&(Authorizer, String)>, resource: &AclResource) -> Answer {
-        let name = self.user.strip_prefix("User:").unwrap_or(&self.user);
-        let verdict = authorizer.map(|(authorizer, registry_topic)| {
-            let (who, host, operation) = (&Principal::user(name), self.from, self.operation);
+    fn groups(&self) -> Arc<Groups> {
+        let named = self
+            .member_of
+            .iter()
+            .map(|it| it.strip_prefix(GROUP).unwrap_or(it));
+        Groups::named(&Vec::from_iter(named.chain(self.user.strip_prefix(GROUP))))
+    }
+
+    /// Says if the user's real groups could lead to another answer.
+    fn warn(&self, settings: &Settings, acls: &[Acl], resources: &[AclResource]) {
+        const NAMED: usize = 10;
+        if let Some(name) = self.groups().names().next() {
+            if let Some(why) = settings.unused(&format!("{GROUP}{name}")) {
+                note(format!(
+                    "{}; so the answer is for a user without groups",
+                    escaped(&why)
+                ));
+            }
+            return;
+        }
+        let concerned = acls
+            .iter()
+            .filter(|acl| resources.iter().any(|it| concerns(&acl.resource, it)));
+        let principals = concerned.map(|acl| &*acl.principal);
+        let groups = BTreeSet::from_iter(principals.filter_map(|it| it.strip_prefix(GROUP)));
+        if !groups.is_empty() && !settings.ignores_groups {
+            let more = if groups.len() > NAMED { ", …" } else { "" };
+            let named = Vec::from_iter(groups.into_iter().take(NAMED).map(escaped)).join(", ");
+            note(format!(
+                "The answer is for a user without groups. There are also rules for {named}{more}; name the user's groups with --member-of."
+            ));
+        }
+    }
+
+    fn answer(
+        &self,
+        authorizer: Option<&(Authorizer, Settings)>,
+        resource: &AclResource,
+    ) -> Answer {
+        // No user has the empty name.
+        let user = Principal::user(self.user.strip_prefix(USER).unwrap_or(""));
+        let groups = match authorizer {
+            Some((_, settings)) if settings.ignores_groups => Groups::none(),
+            _ => self.groups(),
+        };
+        let verdict = authorizer.map(|(authorizer, settings)| {
+            let (who, host, operation) =
+                (Requester::new(&user, &groups), self.from, self.operation);
+            let registry_topic = &settings.config.http.registry_topic;
             let decide = |kind: AclResourceType, on: &str| match kind {
                 AclResourceType::Subject => {
                     authorizer.decide_on_subject(who, host, operation, on, registry_topic)
@@ -119,22 +175,24 @@ impl Why {
         };
         Answer {
             principal: self.user.clone(),
+            groups: groups.names().map(str::to_owned).collect(),
             operation: self.operation.name(),
             resource: resource.to_string(),
             allowed,
             by: match by {
                 None => "no_authorizer",
                 Some(Rule::Acl(_)) => "acl",
-                Some(Rule::SuperUser) => "super_user",
+                Some(Rule::SuperUser(_)) => "super_user",
                 Some(Rule::NoneAllows) => "no_acl_allows",
                 Some(Rule::NoAcl) => "no_acl",
             },
             acl,
-            sentence: self.sentence(name, resource, verdict),
+            sentence: self.sentence(resource, verdict),
         }
     }
 
-    fn sentence(&self, name: &str, resource: &AclResource, verdict: Option<Verdict<'_>>) -> String {
+    fn sentence(&self, resource: &AclResource, verdict: Option<Verdict<'_>>) -> String {
+        let name = as_typed(&self.user);
         let operation = rules::word(self.operation);
         let begin = |allowed: bool| match allowed {
             true => format!("Yes, {name} may {operation} {resource}"),
@@ -148,7 +206,10 @@ impl Why {
         };
         let why = match by {
             Rule::Acl(acl) => format!("the rule is: {acl}"),
-            Rule::SuperUser => format!("{name} is a super user (super.users)"),
+            Rule::SuperUser(group) if group.starts_with(GROUP) => {
+                format!("{group} is in super.users")
+            }
+            Rule::SuperUser(_) => format!("{name} is a super user (super.users)"),
             Rule::NoneAllows => "there are rules for it, but none allows this".into(),
             Rule::NoAcl if allowed => {
                 "there is no rule for it, and allow.everyone.if.no.acl.found is true".into()
@@ -159,16 +220,12 @@ impl Why {
     }
 }
 
-/// An authorizer like that of the brokers, and the topic of their schema registry.
-async fn authorizer(client: &Client, acls: Vec<Acl>) -> (Authorizer, String) {
-    let config = settings::of_authorizer(client)
-        .await
-        .unwrap_or_else(|error| {
-            note(format!(
-                "cannot read the super users, so the answer is for a user who is none: {error}"
-            ));
-            BrokerConfig::default()
-        });
-    let authorizer = Authorizer::new(&config.authorizer, acls.into_iter().map(Arc::new));
-    (authorizer, config.http.registry_topic)
+async fn settings(client: &Client) -> Settings {
+    let read = settings::of_authorizer(client).await;
+    read.unwrap_or_else(|error| {
+        note(format!(
+            "cannot read the super users, so the answer is for a user who is none: {error}"
+        ));
+        Settings::default()
+    })
 }

@@ -131,7 +131,7 @@ impl FromArgMatches for Connect {
         let user = login
             .identity
             .as_ref()
-            .map(|known| known.sasl.user().unwrap_or("USER"));
+            .map(|known| known.sasl.user().unwrap_or(tips::UNKNOWN_USER));
         tips::remember_user(user);
         // A profile is more specific than the variable, but not than the option.
         let named = source == Some(ValueSource::CommandLine);

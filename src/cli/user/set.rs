@@ -6,6 +6,8 @@ use serde::Serialize;
 use super::password::NewPassword;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
+use klamm_base::metadata::access::principals::user_as_typed;
+use klamm_base::words::quoted;
 use klamm_client::Client;
 use klamm_client::credentials::{set_password, users};
 
@@ -70,7 +72,7 @@ impl Create {
                 ),
             ));
         }
-        let name = self.name.clone();
+        let name = quoted(&user_as_typed(&self.name));
         set(client, format, self.name, &self.password, "Created user").await?;
         if !format.is_json() {
             note(format!(

@@ -1,6 +1,7 @@
 //! Names in a rule that probably never match, because they look like patterns or lists. Pure.
 
 use super::names;
+use klamm_base::metadata::access::principals::GROUP;
 use klamm_base::metadata::access::{Acl, AclResource, AclResourceType};
 
 const ONLY_PREFIXES: &str = "rules know only whole names, '*' and prefixes such as 'orders-*'";
@@ -14,7 +15,11 @@ pub fn mistake(acl: &Acl) -> Option<String> {
         let operation = acl.operation.name();
         return Some(format!("{operation} does not apply to {}", acl.resource));
     }
-    of_user(&acl.principal).or_else(|| of_resource(&acl.resource))
+    let of_principal = match acl.principal.strip_prefix(GROUP) {
+        Some(name) => of_group(name),
+        None => of_user(&acl.principal),
+    };
+    of_principal.or_else(|| of_resource(&acl.resource))
 }
 
 fn looks_like_pattern(name: &str) -> bool {
@@ -22,10 +27,22 @@ fn looks_like_pattern(name: &str) -> bool {
         && (name.contains(['*', '?', '[', '|']) || name.starts_with('^') || name.ends_with('$'))
 }
 
+fn of_group(name: &str) -> Option<String> {
+    let why = match name {
+        "" => "write its name after Group:",
+        _ if name.contains('*') => "a rule is for one group, or with '*' for everybody",
+        // The names of LDAP have commas.
+        _ if name.contains(',') && !name.contains('=') => "a rule is for one group",
+        _ if name.trim() != name => "the name begins or ends with a blank",
+        _ => return None,
+    };
+    Some(format!("no group is likely to be called {name:?}: {why}"))
+}
+
 fn of_user(principal: &str) -> Option<String> {
     let Some(name) = principal.strip_prefix("User:") else {
         return Some(format!(
-            "no client is {principal:?}: klamm has users, but no groups or roles"
+            "no client is {principal:?}: a principal begins with User: or Group:"
         ));
     };
     let kind = name
@@ -34,7 +51,7 @@ fn of_user(principal: &str) -> Option<String> {
     let is_certificate = name.contains('=');
     let why = match kind.as_deref() {
         Some("user") => "write the name alone, or with User: in this spelling",
-        Some("group" | "role") => "klamm has no groups of users",
+        Some("group" | "role") => "write Group:NAME for a group or a role in a token",
         // The name in a certificate can have a wildcard, and some identity providers use a bar.
         _ if !is_certificate && looks_like_pattern(&name.replace('|', "")) => {
             "a rule is for one user, or with '*' for everybody"
@@ -119,6 +136,33 @@ mod tests {
             assert!(is_mistake(user, "t", "g"), "{user}");
         }
         assert!(is_mistake("alice", "t", "*-test"));
+    }
+
+    #[test]
+    fn a_rule_is_for_one_group() {
+        let is_mistake = |principal: &str| {
+            let mut acl = rule("", AclResourceType::Topic, "t");
+            acl.principal = principal.into();
+            mistake(&acl).is_some()
+        };
+        for wrong in [
+            "Group:*",
+            "Group:team-*",
+            "Group:a,b",
+            "Group: a",
+            "Group:",
+            "Role:a",
+        ] {
+            assert!(is_mistake(wrong), "{wrong}");
+        }
+        for right in [
+            "Group:ops",
+            "Group:/ops/eu",
+            "Group:Domain Users",
+            "Group:CN=a,OU=b",
+        ] {
+            assert!(!is_mistake(right), "{right}");
+        }
     }
 
     #[test]

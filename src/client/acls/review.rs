@@ -10,10 +10,11 @@ use super::names::CLUSTER;
 use super::settings;
 use crate::{Client, credentials};
 use klamm_base::ErrorCode;
+use klamm_base::metadata::access::principals::GROUP;
 use klamm_base::metadata::access::{Acl, AclOperation, AclPermission, AclResourceType};
 use klamm_network::connection::ClientError;
-use klamm_network::security::Principal;
-use klamm_network::security::authorizer::Authorizer;
+use klamm_network::security::authorizer::{Authorizer, Requester};
+use klamm_network::security::{Groups, Principal};
 
 /// What is about to be done.
 #[derive(Default)]
@@ -25,8 +26,9 @@ pub struct Change<'a> {
 
 /// Who makes a change.
 pub struct Author {
-    /// `None` if a certificate or a token has the name.
+    /// `None` if a certificate, or a token without groups, has the name.
     pub user: Option<String>,
+    pub groups: Arc<Groups>,
     pub host: IpAddr,
 }
 
@@ -51,8 +53,18 @@ impl Author {
     pub async fn of(client: &Client) -> Result<Self, ClientError> {
         let credentials = client.options().credentials.as_ref();
         let local = client.any().await?.local();
+        let mut user = credentials.and_then(|it| it.user()).map(str::to_owned);
+        let mut groups = Groups::none();
+        if user.is_none()
+            && let Some(session) = client.session().await?
+            && !session.groups.is_empty()
+        {
+            user = Some(session.user.to_string());
+            groups = Groups::named(&Vec::from_iter(session.groups.iter().map(|it| it.as_str())));
+        }
         Ok(Self {
-            user: credentials.and_then(|it| it.user()).map(str::to_owned),
+            user,
+            groups,
             host: local.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |it| it.ip()),
         })
     }
@@ -66,21 +78,28 @@ pub async fn review(
     let added = change.added_rules.iter();
     let (denials, grants): (Vec<&Acl>, Vec<&Acl>) =
         added.partition(|acl| acl.permission == AclPermission::Deny);
-    let mut warnings = Vec::from_iter(grants.into_iter().find_map(mistake));
+    let mut of_grants = grants.iter().copied().find_map(mistake);
     let mut no_effect = denials.iter().copied().find_map(mistake);
-    if no_effect.is_none() && !denials.is_empty() {
+    let mut warnings = Vec::new();
+    let has_groups = grants.iter().any(|acl| acl.principal.starts_with(GROUP));
+    if no_effect.is_none() && (has_groups || !denials.is_empty()) {
         match settings::of_authorizer(client).await {
-            Ok(config) => {
+            Ok(settings) => {
+                let unused = |acl: &&Acl| settings.unused(&acl.principal);
+                of_grants = of_grants.or_else(|| grants.iter().find_map(unused));
                 let is_denied = |user: &&str| denials.iter().any(|acl| *acl.principal == **user);
-                let user = config.authorizer.super_users().find(is_denied);
-                no_effect =
-                    user.map(|it| format!("no rule applies to {it}, who is in super.users"));
+                let user = settings.config.authorizer.super_users().find(is_denied);
+                no_effect = user
+                    .map(|it| format!("no rule applies to {it}, who is in super.users"))
+                    .or_else(|| denials.iter().find_map(unused));
             }
+            Err(_) if denials.is_empty() => {}
             Err(_) => {
                 warnings.push("cannot read super.users; no rule applies to a user in it".into())
             }
         }
     }
+    warnings.extend(of_grants);
     let mut objection = no_effect.map(Objection::NoEffect);
     let mut restrictions = denials.into_iter().chain(change.removed_rules);
     let may_lock_out = !change.deleted_users.is_empty()
@@ -101,7 +120,7 @@ async fn locks_out(
 ) -> Result<bool, ClientError> {
     let own = author.user.as_deref();
     // This client has logged in without a password, so it can do that again.
-    if own.is_none() && !change.deleted_users.is_empty() {
+    if (own.is_none() || !author.groups.is_empty()) && !change.deleted_users.is_empty() {
         return Ok(false);
     }
     let mut users: BTreeSet<String> = match credentials::users(client, None).await {
@@ -123,8 +142,11 @@ async fn locks_out(
     let config = settings::of_authorizer(client)
         .await
         .unwrap_or_default()
+        .config
         .authorizer;
     match own {
+        // With its groups, it is a candidate of its own below.
+        Some(_) if !author.groups.is_empty() => {}
         Some(own) => drop(users.insert(own.to_owned())),
         // The name in a certificate or a token is not known here, and may be any of these.
         None => {
@@ -141,17 +163,21 @@ async fn locks_out(
     let host = author.host;
     let has_administrator = |acls: Vec<Acl>, deleted: &[String]| {
         let authorizer = Authorizer::new(&config, acls.into_iter().map(Arc::new));
-        users
-            .iter()
-            .filter(|user| !deleted.contains(user))
-            .any(|user| {
-                let (user, kind) = (Principal::user(user), AclResourceType::Cluster);
-                // Without the second right, the commands cannot read what they would change.
-                let needed = [AclOperation::Alter, AclOperation::Describe];
-                needed
-                    .into_iter()
-                    .all(|it| authorizer.decide(&user, host, it, kind, CLUSTER).allowed)
-            })
+        let may_administer = |user: &str, groups: &Groups| {
+            let (user, kind) = (Principal::user(user), AclResourceType::Cluster);
+            let who = Requester::new(&user, groups);
+            // Without the second right, the commands cannot read what they would change.
+            let needed = [AclOperation::Alter, AclOperation::Describe];
+            needed
+                .into_iter()
+                .all(|it| authorizer.decide(who, host, it, kind, CLUSTER).allowed)
+        };
+        // Other groups do not count, because it is unknown whether they have members.
+        if !author.groups.is_empty() && may_administer(own.unwrap_or(""), &author.groups) {
+            return true;
+        }
+        let mut remaining = users.iter().filter(|user| !deleted.contains(user));
+        remaining.any(|user| may_administer(user, &Groups::none()))
     };
     Ok(has_administrator(before, &[]) && !has_administrator(after, change.deleted_users))
 }

@@ -18,8 +18,7 @@ use klamm_base::time::Mono;
 use klamm_broker::Broker;
 use klamm_broker::api::http_login::Proof;
 use klamm_broker::api::session::{Origin, Session};
-use klamm_network::security::Principal;
-use klamm_network::security::sasl::Mechanism;
+use klamm_network::security::sasl::{Identity, Mechanism};
 use klamm_web::{Caller, Credentials, Error, Login, Node};
 
 /// Most passwords that are remembered as correct.
@@ -63,7 +62,7 @@ impl Visitor {
 
     /// The client as the connection knows it, without a look at `Authorization`.
     pub(super) fn as_connected(&self, node: &Arc<Node>) -> Arc<Caller> {
-        self.caller(node, self.session.origin().principal, Login::Lasting, None)
+        self.caller(node, self.session.origin(), Login::Lasting, None)
     }
 
     pub(super) async fn log_in(
@@ -75,17 +74,22 @@ impl Visitor {
         if !self.session.must_log_in() && !self.session.is_refused() {
             return Ok(self.as_connected(node));
         }
-        let (principal, login) = self.verify(passwords, authorization).await?;
+        let (identity, login) = self.verify(passwords, authorization).await?;
         self.has_logged_in.store(true, Relaxed);
         let session_end = self.session_end(&login);
-        Ok(self.caller(node, Some(principal), login, session_end))
+        let origin = Origin {
+            principal: Some(identity.principal),
+            groups: identity.groups,
+            ..self.session.origin()
+        };
+        Ok(self.caller(node, origin, login, session_end))
     }
 
     async fn verify(
         &self,
         passwords: &Passwords,
         authorization: &str,
-    ) -> Result<(Principal, Login), Error> {
+    ) -> Result<(Identity, Login), Error> {
         let (scheme, secret) = authorization.split_once(' ').unwrap_or_default();
         if scheme.eq_ignore_ascii_case("basic") {
             return passwords.check(&self.session, secret.trim()).await;
@@ -97,7 +101,7 @@ impl Visitor {
         let verified = self.session.verify(Proof::Token(secret.trim())).await;
         let identity = verified.map_err(Error::unauthorized)?;
         let login = identity.expires_ms.map_or(Login::Lasting, Login::Token);
-        Ok((identity.principal, login))
+        Ok((identity, login))
     }
 
     /// Each request begins a session. A password names no mechanism, so the shortest session of those
@@ -138,11 +142,10 @@ impl Visitor {
     fn caller(
         &self,
         node: &Arc<Node>,
-        principal: Option<Principal>,
+        origin: Origin,
         login: Login,
         session_end: Option<Mono>,
     ) -> Arc<Caller> {
-        let origin = self.origin(principal);
         let mut last = self.last.lock();
         last.take_if(|last| {
             last.session.origin() != origin
@@ -153,17 +156,10 @@ impl Visitor {
             last.get_or_insert_with(|| Caller::new(node.clone(), &origin, login, session_end));
         caller.clone()
     }
-
-    fn origin(&self, principal: Option<Principal>) -> Origin {
-        Origin {
-            principal,
-            ..self.session.origin()
-        }
-    }
 }
 
 impl Passwords {
-    async fn check(&self, session: &Session, encoded: &str) -> Result<(Principal, Login), Error> {
+    async fn check(&self, session: &Session, encoded: &str) -> Result<(Identity, Login), Error> {
         let decoded = BASE64.decode(encoded).ok();
         let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
         let malformed = || Error::unauthorized("Basic needs USER:PASSWORD in UTF-8, as base64");
@@ -177,7 +173,7 @@ impl Passwords {
         let accounts = Accounts::of(&session.broker, user);
         let login = Login::Password(accounts.credentials.clone());
         if self.0.lock().get(&key).is_some_and(|it| it.is(&accounts)) {
-            return Ok((Principal::user(user), login));
+            return Ok((Identity::of(user), login));
         }
         let verified = session.verify(Proof::Password { user, password }).await;
         let identity = verified.map_err(Error::unauthorized)?;
@@ -186,7 +182,7 @@ impl Passwords {
             correct.clear();
         }
         correct.insert(key, accounts);
-        Ok((identity.principal, login))
+        Ok((identity, login))
     }
 }
 

@@ -39,7 +39,7 @@ fn commit(node: &TestNode, group: &str, topic: &str) {
 #[test]
 fn every_route_checks_rights() {
     let bucket = Directory::new();
-    let node = secured::node(&["offsets.topic.num.partitions=1", &bucket.setting()]);
+    let node = secured::node_with_tokens(&["offsets.topic.num.partitions=1", &bucket.setting()]);
     let admin = Api(secured::user(&node, "admin"));
     admin.create("salaries", 1);
     admin.produce("salaries", json!({ "value": { "text": "1" } }));

@@ -15,7 +15,7 @@ fn secured_node() -> (TestNode, Client) {
         "listeners=SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
         "super.users=User:admin;User:ANONYMOUS",
     ];
-    let node = secured::node(&[&QUICK[..], &open].concat());
+    let node = secured::node_with_tokens(&[&QUICK[..], &open].concat());
     let mut kafka = Client::connect(node.node().listening()[1].1);
     kafka.make_topic("t");
     produce(&mut kafka, 0, &["0", "1"]);

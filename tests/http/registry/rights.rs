@@ -11,7 +11,7 @@ use crate::http::secured::{self, Rights};
 
 #[test]
 fn every_route_checks_rights() {
-    let node = secured::node(&[]);
+    let node = secured::node_with_tokens(&[]);
     let admin = secured::user(&node, "admin");
     let schema = with(
         body(&["a"]),

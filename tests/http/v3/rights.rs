@@ -24,7 +24,7 @@ fn prepare(node: &TestNode) -> String {
 #[test]
 fn every_route_checks_rights() {
     use Denied::*;
-    let node = secured::node(&["node.id=1", "group.initial.rebalance.delay.ms=0"]);
+    let node = secured::node_with_tokens(&["node.id=1", "group.initial.rebalance.delay.ms=0"]);
     let consumer = format!("/consumer-groups/g/consumers/{}", prepare(&node));
     let cluster = cluster_path(&secured::user(&node, "admin"));
     let mut rights = Rights::new(&node);

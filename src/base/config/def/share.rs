@@ -135,7 +135,7 @@ keys! {
         "errors.deadletterqueue.copy.record.enable" = "false" => copies_dead_letters: bool
 
         /// The principal that configured the dead-letter topic. Its ACLs apply when the broker
-        /// writes dead letters. Only the broker sets this config. It is empty for a super user, and
+        /// writes dead letters; those of its groups only deny. Only the broker sets this config. It is empty for a super user, and
         /// without an authorizer.
         "errors.deadletterqueue.owner" = "" => dead_letter_owner: String
     }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::broker::BrokerConfig;
 use crate::config::check::{HIDDEN, elements_of, without_url_secrets};
 use crate::config::def::BROKER;
+use crate::config::def::sasl::{GROUPS_CLAIM, USER_PREFIX};
 use crate::config::def::tls::ClientAuth;
 use crate::config::key::Type;
 use crate::config::listener_keys::{MECHANISMS, name_of};
@@ -105,6 +106,9 @@ pub(super) const OF_LISTENERS: &[Guard] = &[
     guard("sasl.oauthbearer.expected.audience", OAUTH, differs),
     guard("sasl.oauthbearer.expected.issuer", OAUTH, differs),
     guard("sasl.oauthbearer.sub.claim.name", OAUTH, differs),
+    vital(USER_PREFIX, OAUTH, is_changed),
+    // A node that reads no groups, or the wrong claim, ignores the denials for groups.
+    vital(GROUPS_CLAIM, OAUTH, is_changed),
     guard("sasl.oauthbearer.clock.skew.seconds", OAUTH, is_larger),
 ];
 
@@ -116,6 +120,11 @@ fn differs(before: &str, now: &str) -> bool {
 /// For keys that supply users or signing keys. An empty value admits no client.
 fn is_replaced(before: &str, now: &str) -> bool {
     !now.is_empty() && differs(before, now)
+}
+
+/// For keys that restrict clients once they are set.
+fn is_changed(before: &str, now: &str) -> bool {
+    !before.is_empty() && before != now
 }
 
 fn has_more_elements(before: &str, now: &str) -> bool {
@@ -174,6 +183,11 @@ impl Guard {
 
 pub(super) fn has_authorizer(node: &Values) -> bool {
     node.get(AUTHORIZER).is_some_and(|it| !it.text.is_empty())
+}
+
+pub(super) fn has_groups(listener: &Values) -> bool {
+    let claim = listener.get(&format!("oauthbearer.{GROUPS_CLAIM}"));
+    claim.is_some_and(|it| !it.text.is_empty())
 }
 
 pub(super) fn of_node(settings: &Settings, config: &BrokerConfig) -> Values {

@@ -186,6 +186,13 @@ impl Protection {
         ]
     }
 
+    /// Whether a listener reads the groups in tokens.
+    pub fn has_groups(&self) -> bool {
+        self.listeners
+            .values()
+            .any(|it| guards::has_groups(&it.values))
+    }
+
     /// Whether every listener has TLS or SASL.
     pub fn covers_all_listeners(&self) -> bool {
         let mut listeners = self.listeners.values();

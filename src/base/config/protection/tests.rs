@@ -258,3 +258,20 @@ fn open_http_address_is_a_loss_against_nodes_that_are_known_to_have_none() {
     let released = Protection::parse(&released.to_string()).unwrap();
     assert_eq!(protection(&open).losses(&released, other), []);
 }
+
+#[test]
+fn nodes_must_read_the_same_groups_and_names() {
+    let oauth = [SASL, "sasl.enabled.mechanisms=OAUTHBEARER"];
+    for key in [
+        "sasl.oauthbearer.groups.claim.name",
+        "sasl.oauthbearer.user.prefix",
+    ] {
+        let [first, other, empty] = ["a", "b", ""].map(|value| format!("{key}={value}"));
+        let [first, other, empty] = [&first, &other, &empty].map(|it| [oauth[0], oauth[1], it]);
+        assert_eq!(lost(&first, &oauth, Standard::LastStart), [key]);
+        for own in [&oauth[..], &other, &empty] {
+            assert_eq!(lost(&first, own, Standard::OtherNode), [key], "{own:?}");
+        }
+        assert_eq!(lost(&oauth, &first, Standard::OtherNode), [""; 0]);
+    }
+}

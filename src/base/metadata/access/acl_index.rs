@@ -18,6 +18,17 @@ pub type Found<'a> = (Uuid, &'a Arc<Acl>);
 /// The name of all resources.
 const WILDCARD: &str = "*";
 
+/// After so many ACLs of other principals, a search is faster than a scan.
+const LONGEST_SCAN: usize = 8;
+
+/// A set of principals, such as those of one client.
+pub trait Principals: Copy {
+    fn contains(&self, principal: &str) -> bool;
+
+    /// The first of them that is sorted after `principal`, as its type and its name.
+    fn after(&self, principal: &str) -> Option<[&str; 2]>;
+}
+
 /// Invariant: all maps have the same ACLs. A clone is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclIndex {
@@ -72,7 +83,7 @@ impl AclIndex {
 
     /// The ACLs of a resource: all, or those of the principal with this type and name, such as
     /// `User:` and `alice`.
-    pub fn of_resource<'a>(
+    fn of_resource<'a>(
         &'a self,
         resource: Resource<'_>,
         principal: Option<[&str; 2]>,
@@ -87,6 +98,41 @@ impl AclIndex {
             .iter_from(move |(.., acl, _)| order(acl).is_lt());
         rest.map(|((.., acl, id), ())| (*id, acl))
             .take_while(move |(_, acl)| order(acl).is_eq())
+    }
+
+    /// The ACLs of a resource that name one of the principals. The work grows only with the smaller
+    /// number, of its ACLs or of the principals.
+    pub fn naming<'a>(
+        &'a self,
+        resource: Resource<'_>,
+        principals: impl Principals,
+    ) -> impl Iterator<Item = &'a Arc<Acl>> {
+        let from = move |principal: [&str; 2]| {
+            self.by_resource
+                .after(self.by_resource.seek(|(.., acl, _)| {
+                    let order = resource_of(acl).cmp(&resource);
+                    order
+                        .then_with(|| compare(&acl.principal, principal))
+                        .is_lt()
+                }))
+        };
+        let mut rest = from(["", ""]);
+        std::iter::from_fn(move || {
+            loop {
+                let mut last_other = "";
+                for _ in 0..LONGEST_SCAN {
+                    let ((.., acl, _), ()) = rest.next()?;
+                    if resource_of(acl) != resource {
+                        return None;
+                    }
+                    if principals.contains(&acl.principal) {
+                        return Some(acl);
+                    }
+                    last_other = &acl.principal;
+                }
+                rest = from(principals.after(last_other)?);
+            }
+        })
     }
 
     /// The ACLs of the principal with this type and name.

@@ -4,6 +4,7 @@
 mod acl;
 mod acl_index;
 mod credential;
+pub mod principals;
 mod quota;
 mod token;
 
@@ -14,7 +15,7 @@ use uuid::Uuid;
 pub use acl::{
     Acl, AclFilter, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
-pub use acl_index::AclIndex;
+pub use acl_index::{AclIndex, Principals};
 pub use credential::{ScramCredential, ScramMechanism};
 pub use quota::{QuotaEntity, QuotaLimit, QuotaLimits, QuotaName};
 pub use token::DelegationToken;

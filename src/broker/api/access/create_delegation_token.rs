@@ -5,6 +5,7 @@
 
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use kafka_protocol::protocol::StrBytes;
+use tracing::info;
 
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
@@ -25,6 +26,11 @@ pub fn handle(
             .with_max_timestamp_ms(-1)
     };
     if !cx.session.may_use_delegation_tokens() {
+        return Reply::Now(refused(ErrorCode::DelegationTokenRequestNotAllowed));
+    }
+    if !cx.session.groups().is_empty() {
+        // The token would have no groups, so their denials would not apply to it.
+        info!(principal = %cx.session.principal(), "refused a delegation token, because the login has groups");
         return Reply::Now(refused(ErrorCode::DelegationTokenRequestNotAllowed));
     }
     if let Some(owner) = other_owner(cx, &request)

@@ -8,6 +8,7 @@ pub mod delete_acls;
 pub mod describe_acls;
 pub mod describe_client_quotas;
 pub mod describe_delegation_token;
+pub mod describe_session;
 pub mod describe_user_scram_credentials;
 pub mod expire_delegation_token;
 pub mod renew_delegation_token;

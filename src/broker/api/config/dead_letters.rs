@@ -12,9 +12,12 @@ use klamm_base::config::alter::Op;
 use klamm_base::metadata::ResourceType;
 use klamm_base::metadata::access::AclOperation::Write;
 use klamm_base::metadata::access::AclResourceType::Topic;
-use klamm_network::security::authorizer::Rule;
+use klamm_network::security::authorizer::Authorizer;
 
 const COPY_KEY: &str = "errors.deadletterqueue.copy.record.enable";
+
+/// The longest value of a config.
+const OWNER_BYTES: usize = i16::MAX as usize;
 
 /// The operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
@@ -121,29 +124,55 @@ impl Current {
         session: &Session,
         topic: Option<&str>,
     ) -> Result<Option<String>, ApiError> {
-        let (principal, host) = (session.principal().clone(), session.peer.ip());
         let name = topic.map_or(&*self.topic, str::trim);
-        let is_limited = session
-            .broker
-            .access
-            .authorizer()
-            .is_some_and(|authorizer| {
-                let verdict = authorizer.decide(&principal, host, Write, Topic, name);
-                !matches!(verdict.by, Rule::SuperUser)
-            });
-        match topic {
-            Some(_) if name.is_empty() || !is_limited => return Ok(None),
+        let authorizer = session.broker.access.authorizer();
+        let (Some(authorizer), false) = (authorizer, session.is_super_user()) else {
             // A super user who turns on copies has not approved the topic that another user chose.
-            None if !is_limited => return Ok(self.owner.clone()),
-            _ => {}
+            return Ok(if topic.is_none() {
+                self.owner.clone()
+            } else {
+                None
+            });
+        };
+        if topic.is_some() && name.is_empty() {
+            return Ok(None);
         }
+        let owner = Owner {
+            principal: session.principal().clone(),
+            groups: session.groups().clone(),
+            host: session.peer.ip(),
+        };
         if !name.is_empty() {
-            session.check(Write, Topic, name).map_err(|code| {
-                let message = "Dead letters are written with the rights of the user who sets them up. \
-                               This user may not write to the dead-letter topic.";
-                ApiError::new(code, message)
-            })?;
+            check_topic(session, &authorizer, &owner, name)?;
         }
-        Ok(Some(Owner { principal, host }.to_string()))
+        let text = owner.to_string();
+        if text.len() > OWNER_BYTES {
+            let message = "The groups of this user are too many to store with the dead letters. \
+                           Set them up as another user.";
+            return Err(ApiError::new(ErrorCode::InvalidConfig, message));
+        }
+        Ok(Some(text))
     }
+}
+
+fn check_topic(
+    session: &Session,
+    authorizer: &Authorizer,
+    owner: &Owner,
+    name: &str,
+) -> Result<(), ApiError> {
+    const RULE: &str = "Dead letters are written with the rights of the user who sets them up.";
+    if let Err(code) = session.check(Write, Topic, name) {
+        let message = format!("{RULE} This user may not write to the dead-letter topic.");
+        return Err(ApiError::new(code, message));
+    }
+    if !owner.may(authorizer, Write, Topic, name) {
+        let message = format!(
+            "{RULE} The rights of its groups end with its token, so {} needs rules of its own: \
+             to write to the dead-letter topic, and to read the topics of the group.",
+            owner.principal
+        );
+        return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, message));
+    }
+    Ok(())
 }

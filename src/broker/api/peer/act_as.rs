@@ -2,7 +2,7 @@
 
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Origin};
-use klamm_network::security::Principal;
+use klamm_network::security::{Groups, Principal};
 use klamm_protocol::front::{ActAsRequest, ActAsResponse};
 
 pub fn handle(cx: &Context, request: ActAsRequest) -> Reply<ActAsResponse> {
@@ -14,6 +14,7 @@ pub fn handle(cx: &Context, request: ActAsRequest) -> Reply<ActAsResponse> {
         peer,
         local: cx.session.local,
         principal: request.user.map(|user| Principal::user(&user)),
+        groups: Groups::named(&Vec::from_iter(request.groups.iter().map(|it| it.as_str()))),
     });
     Reply::Now(ActAsResponse {})
 }

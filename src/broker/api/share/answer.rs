@@ -54,7 +54,7 @@ pub(super) fn dead_letter_denial(session: &Session, topic: &str) -> Option<ApiEr
         return None;
     }
     let authorizer = session.broker.access.authorizer()?;
-    let verdict = authorizer.decide(session.principal(), session.peer.ip(), Write, Topic, topic);
+    let verdict = session.verdict(&authorizer, Write, Topic, topic);
     if !matches!(verdict.by, Rule::Acl(_)) {
         return None;
     }

@@ -17,6 +17,7 @@ use klamm_protocol::node_state::DescribeNodeResponse;
 use klamm_protocol::peer::*;
 use klamm_protocol::repair::ReadReplicaResponse;
 use klamm_protocol::restores::{DescribeRestoreResponse, RestoreTopicResponse};
+use klamm_protocol::session::DescribeSessionResponse;
 use klamm_protocol::share::{
     DescribeShareGroupOffsetsResponse, ShareAcknowledgeResponse, ShareFetchResponse,
 };
@@ -139,6 +140,7 @@ throttle_times! {
         SkipJobResponse
         FindIdleWorkersResponse
         CallWorkersResponse
+        DescribeSessionResponse
         PeerHelloResponse
         PeerProofResponse
         JoinClusterResponse

@@ -6,8 +6,10 @@ use klamm_base::config::listeners::Protocol;
 use klamm_base::findings::{Finding, Kind};
 use klamm_base::metadata::access::AclOperation::{self, Describe, Read, Write};
 use klamm_base::metadata::access::AclResourceType;
-use klamm_base::words::argument;
-use klamm_network::security::Principal;
+use klamm_base::metadata::access::principals::{GROUP, user_as_typed};
+use klamm_base::words::{argument, quoted};
+use klamm_network::security::Groups;
+use klamm_network::security::authorizer::{Requester, Rule};
 
 /// Why a connection is closed.
 #[derive(Clone, Copy)]
@@ -82,11 +84,11 @@ pub fn needless_login(protocol: Protocol) -> Finding {
 
 /// Only the advice names the resource, so that the cause can be shown to a user who may not see it.
 pub fn denied(
-    principal: &Principal,
+    who: Requester<'_>,
     operation: AclOperation,
     kind: AclResourceType,
     name: &str,
-    is_by_rule: bool,
+    by: Rule<'_>,
 ) -> Finding {
     let option = |word: &str| word.to_lowercase().replace('_', "-");
     let cause = format!(
@@ -100,7 +102,7 @@ pub fn denied(
         AclResourceType::User | AclResourceType::DelegationToken => "RESOURCE".to_owned(),
         _ => format!("--{} {}", option(kind.name()), argument(name, "NAME")),
     };
-    let user = argument(principal.name(), "USER");
+    let user = argument(&user_as_typed(who.user.name()), "USER");
     let rule = |operation: AclOperation| format!("{user} {} {resource}", option(operation.name()));
     let allow = |operation| {
         format!(
@@ -109,11 +111,7 @@ pub fn denied(
         )
     };
     // A client without any right fails at Describe, which alone would not help it.
-    let advice = match (operation, kind) {
-        _ if is_by_rule => format!(
-            "An ACL denies it; `klamm acl why {}` shows which.",
-            rule(operation)
-        ),
+    let allowing = || match (operation, kind) {
         (Describe, AclResourceType::Topic) => format!(
             "For a consumer, {}. A producer needs write instead.",
             allow(Read)
@@ -124,6 +122,20 @@ pub fn denied(
         }
         _ => format!("If the client should have it, {}.", allow(operation)),
     };
+    let advice = match by {
+        Rule::Acl(acl) => match acl.principal.strip_prefix(GROUP) {
+            Some(group) => format!(
+                "An ACL denies it to a group in its token; `klamm acl why {} --member-of {}` shows which.",
+                rule(operation),
+                argument(group, "GROUP")
+            ),
+            None => format!(
+                "An ACL denies it; `klamm acl why {}` shows which.",
+                rule(operation)
+            ),
+        },
+        _ => allowing() + &about(who.groups),
+    };
     let finding = Finding::new(Kind::RequestDenied, cause, advice);
     match kind {
         AclResourceType::Topic => finding.topic(name),
@@ -131,6 +143,22 @@ pub fn denied(
         AclResourceType::TransactionalId => finding.transactional_id(name),
         _ => finding,
     }
+}
+
+/// A further sentence for a client with groups. Only an administrator knows which of them should get the right.
+fn about(groups: &Groups) -> String {
+    const NAMED: usize = 5;
+    if groups.is_empty() {
+        return String::new();
+    }
+    // Backticks mark the commands of an advice.
+    let shown = |name: &str| quoted(&name.replace('`', "'"));
+    let named = Vec::from_iter(groups.names().take(NAMED).map(shown)).join(", ");
+    let more = match groups.names().len().saturating_sub(NAMED) {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    format!(" A rule for Group:NAME works, too; the groups in its token are {named}{more}.")
 }
 
 /// `quota` is the name of its config.

@@ -30,7 +30,9 @@ const pattern = (rule) => rule.resource_name + (rule.pattern_type === "PREFIXED"
 /** Other tools can store a name that ends in a star. It is no prefix, and commands cannot name it. */
 const hasPlainStar = (rule) => rule.pattern_type === "LITERAL" && /.\*$/s.test(rule.resource_name);
 const shownName = (rule) => pattern(rule) + (hasPlainStar(rule) ? " (a whole name, not a prefix)" : "");
-const userOf = (rule) => rule.principal.replace(/^User:/, "");
+const TYPED = /^(User|Group):/;
+/** As on the command line. A user whose name looks like a principal keeps its type. */
+const userOf = (rule) => rule.principal.replace(/^User:(?!User:|Group:)/, "");
 
 function commandOf(verb, rule, operations, yes) {
   const resource = { [TYPES[rule.resource_type][0]]: rule.resource_type === "CLUSTER" || pattern(rule) || "NAME" };
@@ -51,7 +53,7 @@ function ruleOf({ user, permission, type, name, host }) {
     type === "CLUSTER" ? "kafka-cluster" : type === "USER" && name !== "*" ? principal(name.trim()) : name.trim();
   const isPrefix = full.length > 1 && full.endsWith("*");
   return {
-    principal: principal(user.trim()),
+    principal: TYPED.test(user.trim()) ? user.trim() : principal(user.trim()),
     permission,
     resource_type: type,
     resource_name: isPrefix ? full.slice(0, -1) : full,
@@ -81,7 +83,7 @@ function Add({ reload, onClose }) {
   }
   return html`<${Ask} title="New rule" verb="Add rule" disabled=${!operations.length} command=${commandOf(values.permission.toLowerCase(), rule, operations, yes)} insist=${check} action=${action} onClose=${onClose}>
     <div class="columns">
-      <${Field} label="User" required hint="* is everybody." ...${bind("user")} />
+      <${Field} label="User" required hint="* is everybody, and Group:NAME a group in a token." ...${bind("user")} />
       <${Field} label="Permission" control=${Select} options=${[
         ["ALLOW", "Allow"],
         ["DENY", "Deny"],

@@ -1,5 +1,6 @@
 // What surrounds every screen: the navigation, the theme and the keyboard.
 
+import { plural, visible } from "../lib/format.js";
 import { isShortcut, useKeys } from "../lib/hooks.js";
 import { html, useEffect, useRef, useState } from "../lib/html.js";
 import { go, link, route } from "../lib/route.js";
@@ -84,6 +85,24 @@ function Shortcuts({ onClose }) {
   <//>`;
 }
 
+/** The groups of a token explain most refusals. */
+function Account({ onClose }) {
+  const { principal, groups } = session.get();
+  return html`<${Dialog} label="Your account" onClose=${onClose}>
+    <div class="stack padded">
+      <h2>Your account</h2>
+      <p>You are <b>${visible(principal)}</b>, with ${groups.length ? plural(groups.length, "group") : "no groups"}.</p>
+      ${
+        groups.length > 0 &&
+        html`<p>The rules for each group apply to you. A denial for one of them outweighs all other rules.</p>
+          <ul aria-label="Your groups">${groups.map((it) => html`<li><code>Group:${visible(it)}</code></li>`)}</ul>`
+      }
+      <div class="actions end"><${Button} onClick=${onClose}>Close<//></div>
+    </div>
+    <${Command} text=${klamm("whoami")} />
+  <//>`;
+}
+
 /** What the commands below the screens need on the user's machine. */
 function CommandLogin({ onClose }) {
   const { authority, needs_certificate } = session.get().command_login;
@@ -138,6 +157,7 @@ export function Frame({ children }) {
       </nav>
       <footer>
         <p>${is_authenticated && html`<b>${principal.replace(/^User:/, "")}</b>`}<span>Node ${node} · ${version}</span></p>
+        ${is_authenticated && html`<${Button} kind="quiet" icon="users" label="Your account" onClick=${() => setOpen("account")} />`}
         <${Button} kind="quiet extra" icon="keys" label="Keyboard shortcuts" onClick=${() => setOpen("keys")} />
         ${(has_tls || is_authenticated) && html`<${Button} kind="quiet extra" icon="terminal" label="How commands log in" onClick=${() => setOpen("commands")} />`}
         <${Button} kind="quiet" icon="theme" label="Switch between light and dark" onClick=${switchTheme} />
@@ -147,6 +167,7 @@ export function Frame({ children }) {
     <main ref=${main} tabindex="-1">${children}</main>
     ${open === "jump" && html`<${Jump} sections=${SECTIONS} onClose=${close} />`}
     ${open === "keys" && html`<${Shortcuts} onClose=${close} />`}
+    ${open === "account" && html`<${Account} onClose=${close} />`}
     ${open === "commands" && html`<${CommandLogin} onClose=${close} />`}
     <${Toast} />
   </div>`;

@@ -2,11 +2,13 @@
 //! (`StandardAuthorizer`).
 //!
 //! Invariants:
-//! - super users may do everything; for all others, one ACL that denies outweighs all that allow
+//! - super users may do everything; for all others, one ACL that denies the user or any of its
+//!   groups outweighs all that allow
 //! - a decision allocates nothing
 
 pub mod denials;
 mod entry;
+mod requester;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -16,14 +18,11 @@ use uuid::Uuid;
 
 use self::entry::applies;
 pub use self::entry::is_network;
-use super::Principal;
+pub use self::requester::Requester;
 use klamm_base::config::def::authorizer::AuthorizerConfig;
 use klamm_base::metadata::access::{
     Acl, AclIndex, AclOperation, AclPermission, AclResourceType, PatternType,
 };
-
-/// The type of the principals that ACLs can name.
-const USER: &str = "User:";
 
 /// The ACLs of a cluster at one time. It shares them with the metadata, so a new one is cheap.
 pub struct Authorizer {
@@ -42,8 +41,8 @@ pub struct Verdict<'a> {
 /// What a decision is based on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule<'a> {
-    /// The principal is listed in `super.users`.
-    SuperUser,
+    /// `super.users` has this principal: the user, or one of its groups.
+    SuperUser(&'a str),
     /// This ACL allows or denies the operation.
     Acl(&'a Arc<Acl>),
     /// ACLs exist for the resource, but none allows the operation.
@@ -55,7 +54,7 @@ pub enum Rule<'a> {
 impl fmt::Display for Rule<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::SuperUser => f.write_str("super.users"),
+            Self::SuperUser(_) => f.write_str("super.users"),
             Self::Acl(acl) => write!(f, "ACL: {acl}"),
             Self::NoneAllows => f.write_str("no ACL of the resource allows it"),
             Self::NoAcl => f.write_str("no ACL for the resource"),
@@ -80,18 +79,26 @@ impl Authorizer {
         }
     }
 
-    /// Decides whether a principal may do an operation on a resource. `host` is its address.
+    /// The entry of `super.users` that names the user or one of its groups.
+    pub fn super_user(&self, who: Requester<'_>) -> Option<&str> {
+        self.super_users
+            .iter()
+            .map(|it| &**it)
+            .find(|it| who.is(it))
+    }
+
+    /// Decides whether a client may do an operation on a resource. `host` is its address.
     pub fn decide(
         &self,
-        who: &Principal,
+        who: Requester<'_>,
         host: IpAddr,
         operation: AclOperation,
         kind: AclResourceType,
         name: &str,
     ) -> Verdict<'_> {
         let verdict = |allowed, by| Verdict { allowed, by };
-        if self.super_users.iter().any(|user| who.is(user)) {
-            return verdict(true, Rule::SuperUser);
+        if let Some(principal) = self.super_user(who) {
+            return verdict(true, Rule::SuperUser(principal));
         }
         let host = host.to_canonical();
         let (mut has_acls, mut allowed_by) = (false, None);
@@ -115,7 +122,7 @@ impl Authorizer {
     /// `allow.everyone.if.no.acl.found` must not open a registry whose topic is protected.
     pub fn decide_on_subject(
         &self,
-        who: &Principal,
+        who: Requester<'_>,
         host: IpAddr,
         operation: AclOperation,
         subject: &str,
@@ -133,11 +140,11 @@ impl Authorizer {
         self.decide(who, host, operation, AclResourceType::Topic, topic)
     }
 
-    /// Decides whether a principal may do an operation on at least one resource of a type, existing
+    /// Decides whether a client may do an operation on at least one resource of a type, existing
     /// or not (KIP-679). Takes time in proportion to the number of its ACLs.
     pub fn may_somewhere(
         &self,
-        who: &Principal,
+        who: Requester<'_>,
         host: IpAddr,
         operation: AclOperation,
         kind: AclResourceType,
@@ -155,9 +162,7 @@ impl Authorizer {
             let mut acls = self.applying(resource, who, host, operation);
             acls.any(|acl| acl.permission == AclPermission::Deny)
         };
-        let own = principals(who)
-            .into_iter()
-            .flat_map(|it| self.acls.of_principal(it));
+        let own = who.principals().flat_map(|it| self.acls.of_principal(it));
         own.map(|(_, acl)| acl)
             .filter(|acl| acl.resource.kind == kind && acl.permission == AclPermission::Allow)
             .filter(|acl| applies(acl, host, operation))
@@ -172,22 +177,13 @@ impl Authorizer {
     fn applying<'a>(
         &'a self,
         resource: (AclResourceType, PatternType, &str),
-        who: &Principal,
+        who: Requester<'_>,
         host: IpAddr,
         operation: AclOperation,
     ) -> impl Iterator<Item = &'a Arc<Acl>> {
-        let named = principals(who)
-            .into_iter()
-            .flat_map(move |it| self.acls.of_resource(resource, Some(it)));
-        named
-            .map(|(_, acl)| acl)
-            .filter(move |acl| applies(acl, host, operation))
+        let named = self.acls.naming(resource, who);
+        named.filter(move |acl| applies(acl, host, operation))
     }
-}
-
-/// The principals in ACLs that include a client.
-fn principals(who: &Principal) -> [[&str; 2]; 2] {
-    [[USER, who.name()], [USER, "*"]]
 }
 
 #[cfg(test)]

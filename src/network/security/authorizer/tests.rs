@@ -5,6 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use proptest::prelude::*;
 
 use super::*;
+use crate::security::{Groups, Principal};
+use klamm_base::metadata::access::principals::from_typed;
 use klamm_base::metadata::access::{AclResource, PatternType};
 
 const HERE: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 1, 2, 3));
@@ -26,7 +28,7 @@ fn acl(text: &str) -> Arc<Acl> {
             name: name.into(),
             pattern,
         },
-        principal: format!("User:{user}").into(),
+        principal: from_typed(user).into(),
         host: host.into(),
         operation: *operations
             .clone()
@@ -46,7 +48,7 @@ fn authorizer(acls: &[&str]) -> Authorizer {
 fn with_default(allow: bool, acls: impl IntoIterator<Item = Arc<Acl>>) -> Authorizer {
     let config = AuthorizerConfig {
         authorizer_class_name: String::new(),
-        super_users: "User:admin; User:root".into(),
+        super_users: "User:admin; User:root; Group:admins".into(),
         allow_everyone_if_no_acl_found: allow,
     };
     Authorizer::new(&config, acls)
@@ -55,7 +57,13 @@ fn with_default(allow: bool, acls: impl IntoIterator<Item = Arc<Acl>>) -> Author
 fn may(authorizer: &Authorizer, user: &str, operation: AclOperation, topic: &str) -> bool {
     let who = Principal::user(user);
     authorizer
-        .decide(&who, HERE, operation, AclResourceType::Topic, topic)
+        .decide(
+            Requester::new(&who, &Groups::none()),
+            HERE,
+            operation,
+            AclResourceType::Topic,
+            topic,
+        )
         .allowed
 }
 
@@ -131,7 +139,13 @@ fn hosts_are_addresses_and_networks() {
         let alice = Principal::user("alice");
         let from = from.parse().unwrap();
         authorizer
-            .decide(&alice, from, Read, AclResourceType::Topic, "t")
+            .decide(
+                Requester::new(&alice, &Groups::none()),
+                from,
+                Read,
+                AclResourceType::Topic,
+                "t",
+            )
             .allowed
     };
     for (host, from, expected) in [
@@ -164,7 +178,13 @@ fn a_verdict_names_its_rule() {
     ]);
     let rule = |user: &str, topic| {
         let who = Principal::user(user);
-        let verdict = authorizer.decide(&who, HERE, Read, AclResourceType::Topic, topic);
+        let verdict = authorizer.decide(
+            Requester::new(&who, &Groups::none()),
+            HERE,
+            Read,
+            AclResourceType::Topic,
+            topic,
+        );
         verdict.by.to_string()
     };
     assert_eq!(rule("root", "t"), "super.users");
@@ -184,7 +204,12 @@ fn a_verdict_names_its_rule() {
 fn a_right_on_any_resource_is_found() {
     let may_write = |user: &str, acls: &[&str]| {
         let who = Principal::user(user);
-        authorizer(acls).may_somewhere(&who, HERE, Write, AclResourceType::Topic)
+        authorizer(acls).may_somewhere(
+            Requester::new(&who, &Groups::none()),
+            HERE,
+            Write,
+            AclResourceType::Topic,
+        )
     };
     assert!(may_write("admin", &["deny * ALL * from *"]));
     assert!(!may_write("alice", &[]));
@@ -213,14 +238,13 @@ fn a_right_on_any_resource_is_found() {
 }
 
 /// Looks at every ACL, like a reader of the documentation.
-fn model(acls: &[Arc<Acl>], user: &str, operation: AclOperation, topic: &str) -> bool {
+fn model(acls: &[Arc<Acl>], principals: &[String], operation: AclOperation, topic: &str) -> bool {
     let matches = |acl: &Acl| match (acl.resource.pattern, &*acl.resource.name) {
         (PatternType::Literal, "*") => true,
         (PatternType::Literal, name) => name == topic,
         (PatternType::Prefixed, prefix) => topic.starts_with(prefix),
     };
-    let is_user =
-        |acl: &Acl| [format!("User:{user}"), "User:*".into()].contains(&acl.principal.to_string());
+    let is_user = |acl: &Acl| principals.contains(&acl.principal.to_string());
     let applies = |acl: &&Arc<Acl>, permission| {
         let implied =
             permission == AclPermission::Allow && operation == Describe && acl.operation == Read;
@@ -229,6 +253,31 @@ fn model(acls: &[Arc<Acl>], user: &str, operation: AclOperation, topic: &str) ->
     };
     acls.iter().any(|acl| applies(&acl, AclPermission::Allow))
         && !acls.iter().any(|acl| applies(&acl, AclPermission::Deny))
+}
+
+#[test]
+fn denial_for_one_group_outweighs_all_allowing_rules() {
+    let authorizer = authorizer(&[
+        "allow ann WRITE t from *",
+        "allow Group:payments WRITE t… from *",
+        "deny Group:interns WRITE * from *",
+        "allow User:Group:ops WRITE t from *",
+    ]);
+    let may_write = |user: &str, groups: &[&str]| {
+        let (user, groups) = (Principal::user(user), Groups::named(groups));
+        let (who, kind) = (Requester::new(&user, &groups), AclResourceType::Topic);
+        let allowed = authorizer.decide(who, HERE, Write, kind, "t").allowed;
+        assert_eq!(authorizer.may_somewhere(who, HERE, Write, kind), allowed);
+        allowed
+    };
+    assert!(may_write("bob", &["payments"]) && may_write("ann", &[]));
+    assert!(!may_write(
+        "bob",
+        &["Payments", "payment", "ops", "*", "ann", "admin"]
+    ));
+    assert!(!may_write("ann", &["payments", "interns"]));
+    assert!(!may_write("Group:payments", &[]) && !may_write("Group:admins", &[]));
+    assert!(may_write("bob", &["admins", "interns"]), "a super user");
 }
 
 proptest! {
@@ -241,6 +290,30 @@ proptest! {
     ) {
         let acls: Vec<_> = texts.iter().map(|text| acl(text)).collect();
         let authorizer = with_default(false, acls.iter().cloned());
-        prop_assert_eq!(may(&authorizer, &user, operation, &topic), model(&acls, &user, operation, &topic));
+        let principals = [format!("User:{user}"), "User:*".into()];
+        prop_assert_eq!(may(&authorizer, &user, operation, &topic), model(&acls, &principals, operation, &topic));
+    }
+
+    /// Resources have so many ACLs that the search skips some.
+    #[test]
+    fn all_acls_of_a_user_and_its_groups_are_found(
+        principals in proptest::collection::vec("((Group|User|Role|Zone|Alias):[!a-f]{1,2}|User:\\*)", 0..150),
+        user in "[!a-f]{1,2}",
+        groups in proptest::collection::vec("[!a-f]{1,2}", 0..6),
+    ) {
+        let mut index = AclIndex::default();
+        for (id, principal) in (0..).zip(&principals) {
+            let on = acl(if id % 5 == 0 { "allow x READ u from *" } else { "allow x READ t from *" });
+            let rule = Acl { principal: principal.as_str().into(), ..(*on).clone() };
+            index.set(Uuid::from_u128(id), Some(Arc::new(rule)));
+        }
+        let mut own = Vec::from_iter(groups.iter().map(|it| format!("Group:{it}")));
+        own.extend([format!("User:{user}"), "User:*".into()]);
+        let all = index.iter().map(|(_, acl)| acl);
+        let mut expected = Vec::from_iter(all.filter(|acl| &*acl.resource.name == "t" && own.contains(&acl.principal.to_string())));
+        expected.sort();
+        let (user, groups) = (Principal::user(&user), Groups::named(&groups));
+        let resource = (AclResourceType::Topic, PatternType::Literal, "t");
+        prop_assert_eq!(Vec::from_iter(index.naming(resource, Requester::new(&user, &groups))), expected);
     }
 }

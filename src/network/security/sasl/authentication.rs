@@ -23,9 +23,9 @@ use super::mechanism::Mechanism;
 use super::plain::PlainMessage;
 use super::scram::{Challenge, ClientFirst};
 use super::{delegation, jwt};
-use crate::security::Principal;
+use crate::security::groups;
 use klamm_base::config::BrokerConfig;
-use klamm_base::config::def::sasl::{SaslConfig, jaas};
+use klamm_base::config::def::sasl::{GROUPS_CLAIM, SaslConfig, jaas};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::ScramMechanism;
 use klamm_base::tasks::blocking;
@@ -85,7 +85,7 @@ impl Authentication {
                 let ClientFirst { user, is_token, .. } = &challenge.first;
                 let identity = match is_token {
                     true => delegation::owner(at.image.access(), user, at.clock.wall_ms())?,
-                    false => identity(user),
+                    false => Identity::of(user),
                 };
                 Ok(Step::Done(identity, end))
             }
@@ -118,7 +118,7 @@ impl Authentication {
             .and_then(|entries| jaas::password_of(entries.reveal(), user));
         let check = PasswordCheck::new(access, user, password, configured);
         match self.salt(move || check.run()).await? && enabled.iter().any(has_account) {
-            true => Ok(identity(user)),
+            true => Ok(Identity::of(user)),
             false => Err(Failure::Credentials),
         }
     }
@@ -126,9 +126,14 @@ impl Authentication {
     /// Checks a token of OAuth. The log says why it is rejected.
     pub async fn token(&self, token: &str, at: &Surroundings) -> Result<Identity, Failure> {
         match self.check_token(token, at).await {
-            Ok(Claims { user, expires_ms }) => Ok(Identity {
+            Ok(Claims {
+                user,
+                groups,
+                expires_ms,
+            }) => Ok(Identity {
+                groups,
                 expires_ms: Some(expires_ms),
-                ..identity(&user)
+                ..Identity::of(&user)
             }),
             Err(reason) => {
                 info!(reason, "rejected a token of OAUTHBEARER");
@@ -172,7 +177,9 @@ impl Authentication {
             let answer = INVALID_TOKEN.as_bytes().to_vec();
             return Ok(Step::Continue(Exchange::TokenRejected, answer));
         };
-        if wanted.is_some_and(|wanted| wanted != identity.principal.name()) {
+        let prefix = at.rules(Mechanism::OauthBearer).user_prefix();
+        let in_token = identity.principal.name().strip_prefix(prefix);
+        if wanted.is_some() && wanted != in_token {
             return Err(Failure::told(
                 "Client requested an authorization id that is different from the token's principal name",
             ));
@@ -182,6 +189,11 @@ impl Authentication {
 
     async fn check_token(&self, token: &str, at: &Surroundings) -> Result<jwt::Claims, String> {
         let rules = at.rules(Mechanism::OauthBearer);
+        if rules.groups_claim().is_some() && at.image.klamm_version() < groups::SINCE_LEVEL {
+            return Err(format!(
+                "{GROUPS_CLAIM} is set, but older nodes would ignore groups; finish the upgrade of all nodes"
+            ));
+        }
         let origin = Origin::of(rules)?;
         let source = {
             let mut sources = self.key_sources.lock();
@@ -220,13 +232,5 @@ impl Authentication {
             work()
         });
         Ok(salting.await)
-    }
-}
-
-fn identity(user: &str) -> Identity {
-    Identity {
-        principal: Principal::user(user),
-        expires_ms: None,
-        by_delegation_token: false,
     }
 }

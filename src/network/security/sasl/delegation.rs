@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::credential::{credential_from, hmac, salt_password};
 use super::exchange::Identity;
 use super::failure::Failure;
-use crate::security::Principal;
+use crate::security::{Groups, Principal};
 use klamm_base::base64;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::access::{AccessImage, ScramCredential, ScramMechanism};
@@ -64,6 +64,7 @@ pub fn owner(access: &AccessImage, id: &str, now_ms: TimestampMs) -> Result<Iden
         .map_or(&*token.owner, |(_, name)| name);
     Ok(Identity {
         principal: Principal::user(name),
+        groups: Groups::none(),
         expires_ms: Some(token.expires_ms),
         by_delegation_token: true,
     })

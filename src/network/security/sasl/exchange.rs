@@ -1,8 +1,10 @@
 //! What all mechanisms have in common: the states of a login, and its results. Pure.
 
+use std::sync::Arc;
+
 use super::mechanism::Mechanism;
 use super::scram::Challenge;
-use crate::security::Principal;
+use crate::security::{Groups, Principal};
 use klamm_base::ids::TimestampMs;
 
 /// A login between two messages of the client.
@@ -28,8 +30,21 @@ pub enum Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub principal: Principal,
+    pub groups: Arc<Groups>,
     /// When the token expires with which the client has logged in.
     pub expires_ms: Option<TimestampMs>,
     /// Whether the client has used a delegation token. It cannot create other tokens then.
     pub by_delegation_token: bool,
+}
+
+impl Identity {
+    /// A user who has logged in with a password.
+    pub fn of(user: &str) -> Self {
+        Self {
+            principal: Principal::user(user),
+            groups: Groups::none(),
+            expires_ms: None,
+            by_delegation_token: false,
+        }
+    }
 }

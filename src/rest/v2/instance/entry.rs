@@ -110,6 +110,13 @@ pub async fn handle(
             true => response::no_content(),
             false => response::with_status(CREATING, response::no_content()),
         }),
+        // Its task and its reader have the groups of its creator.
+        Some(instance)
+            if *instance.creator.session.groups() != *request.caller.session.groups() =>
+        {
+            instance.ending.cancel();
+            Err(no_instance())
+        }
         Some(instance) if is_unique => instances.call(&instance, &mut request, action).await,
         _ if request.is_forwarded => Err(no_instance()),
         _ => instances.forward(&key, &mut request, action).await,

@@ -5,6 +5,9 @@ pub mod jaas;
 use super::keys;
 use crate::config::value::Password;
 
+pub const GROUPS_CLAIM: &str = "sasl.oauthbearer.groups.claim.name";
+pub const USER_PREFIX: &str = "sasl.oauthbearer.user.prefix";
+
 keys! {
     /// How clients authenticate themselves at listeners whose protocol is SASL_PLAINTEXT or
     /// SASL_SSL. Each config can be set for one listener, or for one mechanism of it:
@@ -67,6 +70,14 @@ keys! {
         /// The claim with the name of the user.
         "sasl.oauthbearer.sub.claim.name" = "sub" => sasl_oauthbearer_sub_claim_name: String
 
+        /// Text that klamm puts before the user of each token. Without it, the provider's user `admin`
+        /// has the rights of the cluster's user `admin`. An empty value confirms that.
+        "sasl.oauthbearer.user.prefix" = null => sasl_oauthbearer_user_prefix: Option<String> { example("sso:") }
+
+        /// The claim with the [groups of the user](acls.md#rights-for-teams): a name, or a path such as
+        /// `realm_access.roles`. Without it, no client has groups.
+        "sasl.oauthbearer.groups.claim.name" = null => sasl_oauthbearer_groups_claim_name: Option<String> { example("groups") }
+
         /// The token files that this node reads for [links](links.md#a-secured-source), as `file://` URLs. A user who can
         /// change links can send these files to any server.
         "sasl.oauthbearer.allowed.urls" = "" => sasl_oauthbearer_allowed_urls: Vec<String> { example("file:///run/secrets/kafka-token") }
@@ -80,6 +91,23 @@ keys! {
 
         /// Time after which a delegation token expires unless it is renewed.
         "delegation.token.expiry.time.ms" = "86400000" => delegation_token_expiry_time_ms: i64 { millis, at_least(1) }
+    }
+}
+
+impl SaslConfig {
+    pub fn user_prefix(&self) -> &str {
+        self.sasl_oauthbearer_user_prefix.as_deref().unwrap_or("")
+    }
+
+    pub fn groups_claim(&self) -> Option<&str> {
+        let name = self.sasl_oauthbearer_groups_claim_name.as_deref();
+        name.filter(|name| !name.is_empty())
+    }
+
+    /// Whether a user of the provider could get the rights of a local user by its choice of a name.
+    /// Providers choose the claim `sub` themselves.
+    pub fn lacks_user_prefix(&self) -> bool {
+        self.sasl_oauthbearer_sub_claim_name != "sub" && self.sasl_oauthbearer_user_prefix.is_none()
     }
 }
 

@@ -4,7 +4,10 @@
 //! Only signatures with public keys are accepted. A key set is no secret, so a token that is
 //! "signed" with a shared key, or not at all, proves nothing.
 
+mod groups;
 mod public_key;
+
+use std::sync::Arc;
 
 use encoding_rs::{Encoding, UTF_8};
 use jsonwebtoken::errors::{Error, ErrorKind};
@@ -12,6 +15,7 @@ use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
 use serde_json::{Map, Value};
 
 use self::public_key::PublicKey;
+use crate::security::Groups;
 use klamm_base::config::def::sasl::SaslConfig;
 use klamm_base::ids::TimestampMs;
 
@@ -42,7 +46,9 @@ pub struct KeySet {
 /// What a valid token says.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Claims {
+    /// With `sasl.oauthbearer.user.prefix`.
     pub user: String,
+    pub groups: Arc<Groups>,
     pub expires_ms: TimestampMs,
 }
 
@@ -182,14 +188,32 @@ fn claims(
             "its claim {scopes} is not a text or a list of texts"
         ));
     }
-    let name = &rules.sasl_oauthbearer_sub_claim_name;
-    match claims.get(name).and_then(Value::as_str).map(str::trim) {
-        None | Some("") => Err(format!("it has no user in its claim {name}")),
-        Some(user) => Ok(Claims {
-            user: user.to_owned(),
-            expires_ms,
-        }),
+    Ok(Claims {
+        user: user(claims, rules)?,
+        groups: match rules.groups_claim() {
+            Some(name) => groups::read(claims, name)?,
+            None => Groups::none(),
+        },
+        expires_ms,
+    })
+}
+
+fn user(claims: &Map<String, Value>, rules: &SaslConfig) -> Result<String, String> {
+    let claim = &rules.sasl_oauthbearer_sub_claim_name;
+    let name = claims
+        .get(claim)
+        .and_then(Value::as_str)
+        .unwrap_or("")
+        .trim();
+    if name.is_empty() {
+        return Err(format!("it has no user in its claim {claim}"));
     }
+    // Many providers let their users enter any address. Cognito sends the flag as a text.
+    let is_unverified = |flag: &Value| *flag == false || *flag == "false";
+    if claim == "email" && claims.get("email_verified").is_some_and(is_unverified) {
+        return Err("the provider has not verified the address in its claim email".into());
+    }
+    Ok([rules.user_prefix(), name].concat())
 }
 
 #[cfg(test)]

@@ -70,6 +70,7 @@ fn signed_tokens_name_the_user_and_their_end() {
             let claims = keys.check(&issuer.sign(id, &alice()), &rules(|_| ()), NOW_MS);
             let expected = Claims {
                 user: "alice".into(),
+                groups: Groups::none(),
                 expires_ms: NOW_MS + 60_000,
             };
             assert_eq!(claims, Ok(expected), "{algorithm:?}");
@@ -77,6 +78,25 @@ fn signed_tokens_name_the_user_and_their_end() {
         let unknown = keys.check(&issuer.sign(Some("b"), &alice()), &rules(|_| ()), NOW_MS);
         assert_eq!(unknown, Err(InvalidToken::UnknownKey));
     }
+}
+
+#[test]
+fn user_gets_the_prefix_and_needs_a_verified_address() {
+    let issuer = Issuer::new(Algorithm::ES256);
+    let keys = set(&[issuer.public_key("a")]);
+    let rules = rules(|it| {
+        it.sasl_oauthbearer_sub_claim_name = "email".into();
+        it.sasl_oauthbearer_user_prefix = Some("sso:".into());
+    });
+    let user = |verified: Value| {
+        let mut claims = alice();
+        claims["email"] = json!("ann@example.org");
+        claims["email_verified"] = verified;
+        let checked = keys.check(&issuer.sign(None, &claims), &rules, NOW_MS);
+        checked.ok().map(|it| it.user)
+    };
+    assert_eq!(user(json!(true)).unwrap(), "sso:ann@example.org");
+    assert_eq!((user(json!(false)), user(json!("false"))), (None, None));
 }
 
 #[test]
