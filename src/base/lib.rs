@@ -39,6 +39,7 @@ pub mod time;
 pub mod topic_name;
 pub mod unaccepted;
 pub mod units;
+pub mod urls;
 pub mod visible;
 pub mod words;
 

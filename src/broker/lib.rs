@@ -52,6 +52,7 @@ use klamm_coordinator::group::coordinator::GroupCoordinator;
 use klamm_network::peer::Peers;
 use klamm_network::quota::Quotas;
 use klamm_network::security::sasl::Authentication;
+use klamm_network::security::sasl::sign_on::SignOn;
 use klamm_replica::fetch_session::FetchSessionCache;
 use klamm_replica::manager::ReplicaManager;
 use klamm_storage::cleaner::LogCleaner;
@@ -77,6 +78,7 @@ pub struct Broker {
 
     /// What logins of clients share.
     pub authentication: Authentication,
+    pub sign_on: SignOn,
     /// What clients may do.
     pub access: Access,
     /// How much clients may use.

@@ -51,7 +51,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 pub use self::version::Source;
 
 const AFTER_HELP: &str = "\
-Commands connect to 127.0.0.1:9092, unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another broker. Most of them also work with Kafka; doctor, backup, link, health, whoami and parts of cluster need klamm. serve, dump, completion, man, version, config keys and config import need no broker. --output json prints output for programs.
+Commands connect to 127.0.0.1:9092, unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another broker. Most of them also work with Kafka; doctor, backup, link, health, login, whoami and parts of cluster need klamm. serve, dump, completion, man, version, config keys and config import need no broker. --output json prints output for programs.
 
 Topics, groups and transactional ids are arguments. The options of Kafka's tools do the same: --topic orders, --group billing, --transactional-id payments-1.
 
@@ -96,6 +96,8 @@ enum Command {
     Acl(acl::AclArgs),
     /// Show users, create them and set their passwords
     User(user::UserArgs),
+    /// Log in with your company account
+    Login(connect::sign_on::LoginArgs),
     /// Show the user and the groups of this login
     Whoami(whoami::WhoamiArgs),
     /// Show and set limits for users, client ids and addresses
@@ -148,6 +150,7 @@ pub fn run(words: Vec<OsString>, source: Source) -> ExitCode {
         Command::Config(args) => config::run(args),
         Command::Acl(args) => acl::run(args),
         Command::User(args) => user::run(args),
+        Command::Login(args) => connect::sign_on::run(args),
         Command::Whoami(args) => whoami::run(args),
         Command::Quota(args) => quota::run(args),
         Command::Cluster(args) => cluster::run(args),

@@ -21,6 +21,7 @@ static FILES: &[(&str, &[u8])] = files! {
     "lib/api.js" "lib/diff.js" "lib/download.js" "lib/feed.js" "lib/format.js" "lib/hooks.js"
     "lib/html.js" "lib/json.js" "lib/lag.js" "lib/route.js" "lib/shell.js" "lib/store.js"
     "screens/problems.js" "screens/empty-topic.js" "screens/redrive.js" "lib/session.js"
+    "lib/sign-on.js"
     "lib/fields.js" "lib/pattern.js" "screens/message-command.js" "screens/message-look.js"
     "screens/acls.js" "screens/backup.js" "screens/dead-letters.js" "screens/events.js"
     "screens/group.js" "screens/groups.js" "screens/jobs.js" "screens/group-settings.js"

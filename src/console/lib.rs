@@ -1,6 +1,6 @@
 //! The web console: its pages in `assets/`, and the JSON API that they call.
 //!
-//! The API belongs to the pages, and changes with them. Every call has the rights of its caller. Nothing
+//! The API belongs to the pages, and changes with them; only `sign-on` also serves a command. Every call has the rights of its caller. Nothing
 //! here runs between requests.
 
 mod access;
@@ -19,6 +19,7 @@ mod produce;
 mod reset;
 mod rights;
 mod settings;
+mod sign_on;
 mod state;
 mod throughput;
 mod topics;
@@ -47,6 +48,9 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
         .is_public = true;
 
     all.prefixes = &["/console/api"];
+    all.add(Method::GET, "/sign-on", sign_on::offer).is_public = true;
+    let step = all.add(Method::POST, "/sign-on", sign_on::step);
+    (step.is_public, step.is_reading) = (true, true);
     all.add(Method::GET, "/session", cluster::session);
     all.add(Method::GET, "/status", cluster::status)
         .needs(Describe, On::Cluster);

@@ -58,6 +58,7 @@ pub(super) fn assemble(
         ),
         metadata: Default::default(),
         peers,
+        sign_on: Default::default(),
         authentication: Default::default(),
         access: Access::new(&config.authorizer),
         quotas: Quotas::new(&config.quota),

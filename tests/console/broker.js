@@ -1,11 +1,12 @@
 // A node in a process of its own, and the ways to reach it without a browser.
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
+import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { promisify } from "node:util";
 
 const SETTINGS = [
   "offsets.topic.num.partitions=1",
@@ -19,6 +20,9 @@ export class Broker {
 
   /** What `shell` answers when a command asks for the password. */
   password = "secret";
+
+  /** What the node has printed. */
+  said = "";
 
   /** `settings` override the listener, too. */
   async start(settings = [], options = []) {
@@ -44,16 +48,15 @@ export class Broker {
     symlinkSync(process.env.KLAMM, join(this.directory, "klamm"));
     const all = [...SETTINGS, ...settings].flatMap((it) => ["--set", it]);
     const node = this.#spawn(["serve", "--data", join(this.directory, "data"), ...options, ...all]);
-    let said = "";
     return new Promise((resolve, reject) => {
       const listen = (text) => {
-        said += text;
-        const found = said.match(ready);
+        this.said += text;
+        const found = this.said.match(ready);
         if (found) resolve(found);
       };
       node.stdout.on("data", listen);
       node.stderr.on("data", listen);
-      node.on("exit", () => reject(new Error(`the node has stopped:\n${said}`)));
+      node.on("exit", () => reject(new Error(`the node has stopped:\n${this.said}`)));
     });
   }
 
@@ -70,22 +73,32 @@ export class Broker {
     rmSync(this.directory, { recursive: true, force: true });
   }
 
-  /** Runs a line in bash, as a user who pastes it does. */
-  shell(line, input = "") {
+  #shellOptions() {
     const env = {
       PATH: `${this.directory}:${process.env.PATH}`,
       KLAMM_BOOTSTRAP_SERVER: this.address,
       KLAMM_PASSWORD: this.password,
       HOME: this.directory,
     };
-    return execFileSync("bash", ["-c", line], {
-      cwd: this.directory,
-      env,
-      input,
-      encoding: "utf8",
-      stdio: "pipe",
-      timeout: 30_000,
-    });
+    return { cwd: this.directory, env, encoding: "utf8", timeout: 30_000 };
+  }
+
+  /** Runs a line in bash, as a user who pastes it does. */
+  shell(line, input = "") {
+    return execFileSync("bash", ["-c", line], { ...this.#shellOptions(), input, stdio: "pipe" });
+  }
+
+  /** The same for a command that needs a server in this process. The promise has the process as `child`. */
+  background(line) {
+    const running = promisify(execFile)("bash", ["-c", line], { ...this.#shellOptions(), timeout: 120_000 });
+    this.#children.push(running.child);
+    return running;
+  }
+
+  /** Kills only the node. */
+  async kill() {
+    this.#children[0].kill("SIGKILL");
+    await once(this.#children[0], "exit");
   }
 
   /** Starts a consumer that runs until it is killed. */

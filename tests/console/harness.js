@@ -38,8 +38,8 @@ after(() => Promise.all([browser.close(), node.stop()]));
 export const range = (length) => Array.from({ length }, (_, at) => at);
 
 /** Repeats a check until it passes. */
-export async function eventually(check) {
-  for (const deadline = Date.now() + PATIENCE; ;) {
+export async function eventually(check, patience = PATIENCE) {
+  for (const deadline = Date.now() + patience; ;) {
     try {
       return await check();
     } catch (error) {

@@ -15,3 +15,4 @@ import "./problems.js";
 import "./commands.js";
 import "./read-only.js";
 import "./secured.js";
+import "./sign-on.js";

@@ -116,6 +116,7 @@ impl BrokerConfig {
     pub fn conflicts(&self) -> Vec<Conflict> {
         let mut found = self.network.conflicts();
         found.extend(self.missing_certificates());
+        found.extend(self.incomplete_sign_on());
         for (key, message) in self.ambiguous_http_addresses() {
             let with = "listeners";
             found.push(Conflict { key, with, message });

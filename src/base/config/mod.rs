@@ -36,6 +36,7 @@ pub mod replicas;
 pub mod resource;
 pub mod secrets;
 pub mod settings;
+pub mod sign_on;
 #[cfg(test)]
 mod testing;
 pub mod throttled_replicas;

@@ -3,6 +3,7 @@
 use super::authentication::{count, mechanisms, refuse, surroundings};
 use super::session::Session;
 use klamm_base::metrics::authentication::Outcome;
+use klamm_network::security::sasl::sign_on::messages::{self, Refusal, Step};
 use klamm_network::security::sasl::{Failure, Identity, Mechanism};
 
 /// The content of the header `Authorization`.
@@ -17,6 +18,16 @@ impl Session {
         let names = mechanisms(self);
         let names = names.iter();
         names.filter_map(|it| Mechanism::from_name(it)).collect()
+    }
+
+    /// Runs a step of a single sign-on. A refusal counts as a failed login, and is delayed.
+    pub async fn sign_on(&self, step: &Step) -> Result<messages::Outcome, Refusal> {
+        let (broker, at) = (&self.broker, surroundings(self));
+        let outcome = broker.sign_on.run(step, &broker.authentication, &at).await;
+        if let Err(Refusal::Rejected(reason) | Refusal::Unavailable(reason)) = &outcome {
+            refuse(self, &format!("single sign-on: {reason}")).await;
+        }
+        outcome
     }
 
     /// Checks a proof. The session stays as it is, because each request has a proof of its own. An error

@@ -2,15 +2,16 @@
 
 use std::ffi::OsStr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::{password, stores};
 use crate::error::{CliError, Result};
 use klamm_client::registry::Authorization;
-use klamm_network::connection::{Address, Credentials};
+use klamm_network::connection::{Address, Credentials, SavedLogin, TokenSource};
 use klamm_network::security::tls::TlsClient;
 
 /// The variable with the password of `--user`.
@@ -37,7 +38,7 @@ pub struct Identity {
 }
 
 /// The settings of a login, with the names of the options. Also the content of a profile.
-#[derive(Default, Deserialize)]
+#[derive(Default, PartialEq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct Chosen {
     pub bootstrap_server: Option<String>,
@@ -45,6 +46,8 @@ pub(super) struct Chosen {
     pub password: Option<String>,
     pub password_file: Option<PathBuf>,
     pub mechanism: Option<String>,
+    /// Only in profiles: use the tokens of `klamm login`.
+    pub sign_on: bool,
     pub tls: bool,
     pub ca: Option<PathBuf>,
     pub cert: Option<PathBuf>,
@@ -61,6 +64,13 @@ impl Identity {
             basic => basic,
         };
         Self { sasl, http }
+    }
+
+    pub(super) fn saved(login: Arc<SavedLogin>) -> Self {
+        Self {
+            sasl: Credentials::tokens(TokenSource::Saved(login.clone()), Vec::new()),
+            http: Some(Authorization::saved(login)),
+        }
     }
 }
 

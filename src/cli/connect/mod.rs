@@ -8,6 +8,7 @@ pub mod password;
 pub mod profile;
 mod registry;
 mod settings;
+pub mod sign_on;
 pub mod source;
 mod stores;
 

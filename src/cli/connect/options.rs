@@ -73,7 +73,7 @@ impl LoginOptions {
                 ));
             }
             (Some(path), None) => client_properties::read(path)?,
-            (None, Some(name)) => profile::read(name)?.login()?,
+            (None, Some(name)) => profile::login(name)?,
             (None, None) => Login::default(),
         };
         let own = Chosen {

@@ -1,11 +1,14 @@
 //! Profiles: TOML files in the user's configuration directory that say how to reach a cluster.
-//! `klamm serve --secure` writes one.
+//! `klamm serve --secure` and `klamm login` write them.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use super::login::Chosen;
+use super::login::{Chosen, Identity, Login};
 use crate::error::{CliError, Result};
 use crate::files;
+use klamm_base::words::quoted;
+use klamm_network::connection::{SavedLogin, SignOnClient};
 
 /// The directory of the profiles, `$XDG_CONFIG_HOME/klamm` or `~/.config/klamm`. `None` if the user
 /// has no home.
@@ -18,17 +21,46 @@ pub fn directory() -> Option<PathBuf> {
     Some(config.join("klamm"))
 }
 
-/// Reads a profile by its name, or by its path if that contains a slash.
+/// A name with a slash is a path.
+pub fn path(name: &str) -> Result<PathBuf> {
+    match (name.contains('/'), directory()) {
+        (true, _) => Ok(PathBuf::from(name)),
+        (false, Some(dir)) => Ok(dir.join(format!("{name}.toml"))),
+        (false, None) => Err(CliError::Usage(
+            "HOME is not set, so there are no profiles; use the path of the file".into(),
+        )),
+    }
+}
+
+pub(super) fn login(name: &str) -> Result<Login> {
+    let chosen = read(name)?;
+    let signs_on = chosen.sign_on;
+    let mut login = chosen.login()?;
+    if signs_on {
+        login.identity = Some(Identity::saved(saved_login(name, &login)?));
+    }
+    Ok(login)
+}
+
+/// The place for the tokens of a profile, which need not exist yet.
+pub(super) fn saved_login(name: &str, login: &Login) -> Result<Arc<SavedLogin>> {
+    if login.identity.is_some() {
+        return Err(CliError::Usage(format!(
+            "the profile {name} has sign-on = true, so it cannot have a user, a password or a mechanism"
+        )));
+    }
+    Ok(Arc::new(SavedLogin {
+        path: path(name)?.with_extension("tokens"),
+        client: SignOnClient {
+            servers: login.servers.clone(),
+            tls: login.tls.clone(),
+        },
+        command: format!("klamm login --profile {}", quoted(name)),
+    }))
+}
+
 pub(super) fn read(name: &str) -> Result<Chosen> {
-    let path = match (name.contains('/'), directory()) {
-        (true, _) => PathBuf::from(name),
-        (false, Some(dir)) => dir.join(format!("{name}.toml")),
-        (false, None) => {
-            return Err(CliError::Usage(
-                "HOME is not set, so there are no profiles; use the path of the file".into(),
-            ));
-        }
-    };
+    let path = path(name)?;
     if !path.exists() {
         return Err(CliError::Usage(format!(
             "there is no profile {name}, because {} does not exist{}",

@@ -39,12 +39,27 @@ pub(super) async fn exchange(server: &Server, call: &Call<'_>) -> Result<Bytes, 
         url: url.clone(),
         why: error.to_string(),
     };
+    let login = match &server.login {
+        Some(login) => {
+            Some(
+                login
+                    .value()
+                    .await
+                    .map_err(|message| RegistryError::Unauthorized {
+                        url: url.clone(),
+                        message,
+                    })?,
+            )
+        }
+        None => None,
+    };
     let socket = TcpStream::connect((&*address.host, address.port)).await;
     let socket = socket.map_err(|error| unreachable(&error))?;
     let peer = socket.peer_addr().map_err(|error| unreachable(&error))?;
-    let login = server.login.as_ref();
-    let login = login.map(|it| it.value_for(peer.ip(), server.tls.is_some()));
-    let request = request(server, call, login.flatten()).map_err(|error| unreachable(&error))?;
+    let is_withheld =
+        (server.login.as_ref()).is_some_and(|it| !it.may_send_to(peer.ip(), server.tls.is_some()));
+    let login = if is_withheld { None } else { login };
+    let request = request(server, call, login.as_deref()).map_err(|error| unreachable(&error))?;
     let answer = match &server.tls {
         None => send(socket, request).await,
         Some(tls) => match tls.connect(&address.host, socket).await {
@@ -54,7 +69,7 @@ pub(super) async fn exchange(server: &Server, call: &Call<'_>) -> Result<Bytes, 
     };
     match answer {
         Ok((status, body)) if status.is_success() => Ok(body),
-        Ok((StatusCode::UNAUTHORIZED, _)) if login == Some(None) => {
+        Ok((StatusCode::UNAUTHORIZED, _)) if is_withheld => {
             Err(RegistryError::PasswordWithheld { url })
         }
         Ok((status, body)) => Err(refusal(url, status, &body)),

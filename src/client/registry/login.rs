@@ -1,26 +1,35 @@
-//! The login of an HTTP request. Pure.
+//! The login of an HTTP request.
 //!
 //! Invariant: a password that SCRAM keeps secret does not leave this machine without TLS, unless the
 //! user has asked for that.
 
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use klamm_base::base64;
+use klamm_network::connection::SavedLogin;
 
 /// The value of the header `Authorization`.
 #[derive(Clone)]
 pub struct Authorization {
-    value: String,
+    value: Value,
     /// Whether the value may cross a network without TLS.
     may_be_seen: bool,
+}
+
+#[derive(Clone)]
+enum Value {
+    Fixed(String),
+    /// A command can run for longer than a token is valid.
+    Saved(Arc<SavedLogin>),
 }
 
 impl Authorization {
     pub fn basic(user: &str, password: &str) -> Self {
         let pair = base64::encode(format!("{user}:{password}").as_bytes());
         Self {
-            value: format!("Basic {pair}"),
+            value: Value::Fixed(format!("Basic {pair}")),
             may_be_seen: false,
         }
     }
@@ -28,7 +37,14 @@ impl Authorization {
     /// Kafka's protocol does not hide a token either.
     pub fn bearer(token: &str) -> Self {
         Self {
-            value: format!("Bearer {}", token.trim()),
+            value: Value::Fixed(format!("Bearer {}", token.trim())),
+            may_be_seen: true,
+        }
+    }
+
+    pub fn saved(login: Arc<SavedLogin>) -> Self {
+        Self {
+            value: Value::Saved(login),
             may_be_seen: true,
         }
     }
@@ -41,10 +57,16 @@ impl Authorization {
         }
     }
 
-    /// `None` if this connection would reveal the password.
-    pub(super) fn value_for(&self, peer: IpAddr, is_encrypted: bool) -> Option<&str> {
-        let is_private = is_encrypted || peer.to_canonical().is_loopback();
-        (is_private || self.may_be_seen).then_some(&self.value)
+    /// `false` if this connection would reveal the password.
+    pub(super) fn may_send_to(&self, peer: IpAddr, is_encrypted: bool) -> bool {
+        is_encrypted || peer.to_canonical().is_loopback() || self.may_be_seen
+    }
+
+    pub(super) async fn value(&self) -> Result<String, String> {
+        match &self.value {
+            Value::Fixed(value) => Ok(value.clone()),
+            Value::Saved(login) => Ok(format!("Bearer {}", login.token().await?)),
+        }
     }
 }
 
@@ -61,8 +83,7 @@ mod tests {
     #[test]
     fn password_crosses_a_network_without_tls_only_on_request() {
         let is_sent = |login: &Authorization, peer: &str, is_encrypted| {
-            let value = login.value_for(peer.parse().unwrap(), is_encrypted);
-            value.is_some()
+            login.may_send_to(peer.parse().unwrap(), is_encrypted)
         };
         let password = Authorization::basic("alice", "hunter2");
         assert!(!is_sent(&password, "192.0.2.1", false));

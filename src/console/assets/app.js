@@ -6,6 +6,7 @@ import { html, render, useErrorBoundary } from "./lib/html.js";
 import { route } from "./lib/route.js";
 import { received, session } from "./lib/session.js";
 import { profile } from "./lib/shell.js";
+import { redeem } from "./lib/sign-on.js";
 import { Acls } from "./screens/acls.js";
 import { Backup } from "./screens/backup.js";
 import { Events } from "./screens/events.js";
@@ -53,13 +54,18 @@ function Screen({ parts: [section, name, tab], query }) {
   return html`<${screen} section=${section} name=${name} tab=${tab} query=${query} />`;
 }
 
+/** Has the error of a sign-on from which the browser has just returned. */
+const signedOn = redeem()
+  .then((login) => login && logIn(login))
+  .catch((error) => error);
+
 function App() {
   const caller = session.use();
   const { parts, query } = route.use();
-  const start = useLoad(() => logIn(), [received.use()]);
+  const start = useLoad(() => signedOn.then(() => logIn()), [received.use()]);
   // All commands change with the profile.
   profile.use();
-  if (caller === null) return html`<${Login} />`;
+  if (caller === null) return html`<${Login} signedOn=${signedOn} />`;
   if (!caller) return html`<div class="alone"><${Failure} error=${start.error} retry=${start.reload} /></div>`;
   return html`<${Frame}><${Screen} key=${parts.slice(0, 2).join("/")} parts=${parts} query=${query} /><//>`;
 }

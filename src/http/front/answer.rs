@@ -112,6 +112,12 @@ impl Entrance {
             guard::check_effect(&head)?;
         }
         let caller = match found.route.is_public {
+            true if head.method == Method::POST => {
+                // The time for a login on this connection may end while the provider answers.
+                headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+                visitor.begin_sign_on();
+                visitor.as_connected(&self.node)
+            }
             true => visitor.as_connected(&self.node),
             false => {
                 let authorization = text(&head, "authorization");

@@ -9,13 +9,14 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
-use tokio::time::{sleep_until, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 use tracing::debug;
 
 use super::answer::Entrance;
 use super::login::Visitor;
 use super::socket::Socket;
 use klamm_broker::server::handover::HttpConnection;
+use klamm_network::security::sasl::sign_on;
 
 /// Also the longest idle time between two requests. Load balancers close idle connections after 60 s.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
@@ -23,6 +24,8 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
 const BUFFER_BYTES: usize = 128 << 10;
 /// Longest time for a pending response after the node has begun to stop, or the time for a login is over.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// For the provider, and the delay of a refusal.
+const SIGN_ON_TIMEOUT: Duration = sign_on::PATIENCE.saturating_add(Duration::from_secs(5));
 /// How long, and how much, is read after the last response.
 const LINGER: (Duration, u64) = (Duration::from_secs(2), 64 << 20);
 
@@ -67,6 +70,10 @@ pub(super) async fn serve(entrance: Arc<Entrance>, connection: HttpConnection) {
 async fn missed_login(visitor: &Visitor) {
     if let Some(deadline) = visitor.session.login_deadline() {
         sleep_until(deadline.into()).await;
+        if visitor.is_signing_on() {
+            // A lost response would cost the user a refresh token.
+            sleep(SIGN_ON_TIMEOUT).await;
+        }
         if !visitor.has_logged_in() {
             return;
         }

@@ -32,6 +32,7 @@ pub(super) struct Visitor {
     /// The caller of the previous request. A proxy may send those of several users.
     last: Mutex<Option<Arc<Caller>>>,
     has_logged_in: AtomicBool,
+    is_signing_on: AtomicBool,
 }
 
 /// Checking a password takes milliseconds, and every request has one.
@@ -52,12 +53,22 @@ impl Visitor {
             only,
             last,
             has_logged_in: AtomicBool::new(false),
+            is_signing_on: AtomicBool::new(false),
         }
     }
 
     /// Whether any request of this connection had a valid password or token.
     pub(super) fn has_logged_in(&self) -> bool {
         self.has_logged_in.load(Relaxed)
+    }
+
+    /// This must be the last request of the connection.
+    pub(super) fn begin_sign_on(&self) {
+        self.is_signing_on.store(true, Relaxed);
+    }
+
+    pub(super) fn is_signing_on(&self) -> bool {
+        self.is_signing_on.load(Relaxed)
     }
 
     /// The client as the connection knows it, without a look at `Authorization`.

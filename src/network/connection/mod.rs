@@ -21,7 +21,7 @@ mod waiters;
 
 pub use address::Address;
 pub use admission::{Admission, Admitted};
-pub use credentials::{Credentials, TokenProvider, TokenSource};
+pub use credentials::{Credentials, SavedLogin, SignOnClient, TokenProvider, TokenSource};
 pub use duplex::Duplex;
 pub use error::{ClientError, kafka_name};
 pub use exchange::{Connection, Started};

@@ -73,6 +73,7 @@ fn every_route_checks_rights() {
         "resource_type":"TOPIC","resource_name":"x","pattern_type":"LITERAL"}]"#;
 
     let mut rights = Rights::new(&node);
+    rights.check("GET", "/console/api/sign-on", "", Open);
     let mut unnamed = Vec::new();
     for (method, path, body, denied) in [
         ("GET", "session", "", Open),
@@ -141,7 +142,10 @@ fn every_route_checks_rights() {
     rights.headers.push(("accept", "text/html"));
     rights.check("GET", "/", "", Open);
     rights.check("GET", "/console/assets/app.js", "", Open);
-    rights.assert_complete(Part::Console, |_, _| true);
+    // It needs no login, and reads nothing of the cluster. `tests/console/sign-on.js` has its tests.
+    rights.assert_complete(Part::Console, |method, path| {
+        (method, path) != ("POST", "/sign-on")
+    });
     assert!(unnamed.is_empty(), "no right is named: {unnamed:#?}");
 }
 

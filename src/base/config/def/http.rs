@@ -2,6 +2,8 @@
 
 use super::keys;
 use crate::config::listeners;
+use crate::config::value::Password;
+use crate::urls::is_protected_url;
 
 keys! {
     /// The schema registry, the REST proxy and the console. Every listener serves them on its Kafka
@@ -40,6 +42,21 @@ keys! {
         /// still accept changes from other clients; ACLs limit those.
         "console.read.only" = "false" => is_console_read_only: bool
 
+        /// The id of klamm at the identity provider. It turns on [single sign-on](sign-on.md) for the
+        /// console and `klamm login`, on listeners whose `sasl.oauthbearer.expected.audience` has it.
+        "console.oidc.client.id" = null => oidc_client_id: Option<String> { example("klamm") }
+
+        /// The secret of this client, if it has one. It never leaves the nodes.
+        "console.oidc.client.secret" = null => oidc_client_secret: Option<Password> { example("secret") }
+
+        /// The address of the console in the browser. The provider must know it as a redirect address.
+        /// Without it, only `klamm login` uses the provider.
+        "console.oidc.redirect.url" = null => oidc_redirect_url: Option<String>
+            { form("an https:// URL that ends with /", check_redirect_url), example("https://klamm.example.org/") }
+
+        /// The scopes that klamm asks for. Some providers need `offline_access` to renew a login, or `groups`.
+        "console.oidc.scopes" = "openid,profile" => oidc_scopes: Vec<String>
+
         /// The listener whose TLS and SASL configs apply to `schema.registry.listener` and
         /// `rest.proxy.listener`. The default is the first one in `listeners`. Required if that
         /// listener is local and less secure than another one, while one of the two HTTP addresses
@@ -68,6 +85,22 @@ fn topic_name(plain: &str) -> Result<(), String> {
         true => Ok(()),
         false => Err("a topic name has 1 to 249 letters, digits, `.`, `_` or `-`".into()),
     }
+}
+
+fn check_redirect_url(url: &str) -> Result<(), String> {
+    if url.is_empty() {
+        return Ok(());
+    }
+    if !is_protected_url(url) {
+        return Err("it must begin with https://; http:// is only for localhost".into());
+    }
+    if !url.ends_with('/') || url.contains(['?', '#']) {
+        return Err(
+            "it must be the address of the console itself, which ends with / and has no ? or #"
+                .into(),
+        );
+    }
+    Ok(())
 }
 
 fn hosts(plain: &str) -> Result<(), String> {

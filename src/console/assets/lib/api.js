@@ -1,13 +1,14 @@
 // Calls to the node, and the login that they carry. All addresses are relative, so that a reverse proxy can add a prefix.
 
-import { askedOtherTabs, authorization, dropLogin, keepLogin, session } from "./session.js";
+import { askedOtherTabs, authorization, dropLogin, keepLogin, ownLogin, session } from "./session.js";
+import { renew, renewIfDue } from "./sign-on.js";
 
 export { session };
 
 /** Without `login`, it uses that of this tab or of another one. A new login is kept only if the node accepts it. */
 export async function logIn(login) {
   await askedOtherTabs;
-  const caller = await api("session", { login });
+  const caller = await api("session", { login: login?.authorization });
   if (login) keepLogin(login);
   session.set(caller);
 }
@@ -22,7 +23,27 @@ const failure = (code, message) =>
 const exactly = (_, value, context) =>
   (Number.isInteger(value) && !Number.isSafeInteger(value) && context?.source) || value;
 
-async function request(address, { method, body, signal, login = authorization() } = {}) {
+/** A token from a provider is renewed when it is due, and once more if the node rejects it. */
+async function request(address, options = {}) {
+  if (options.login) return send(address, options);
+  let login = authorization();
+  try {
+    await renewIfDue();
+    login = authorization();
+    return await send(address, { ...options, login }).catch(async (error) => {
+      if (error.status !== 401 || !ownLogin()?.refreshToken) throw error;
+      if (login === authorization()) await renew();
+      login = authorization();
+      return send(address, { ...options, login });
+    });
+  } catch (error) {
+    // Another tab may have passed on a login in the meantime.
+    if (error.status === 401 && (login === authorization() || !authorization())) dropLogin();
+    throw error;
+  }
+}
+
+async function send(address, { method, body, signal, login }) {
   const headers = { accept: "application/json", "content-type": "application/json", "x-klamm-console": "1" };
   if (login) headers.authorization = login;
   method ??= body === undefined ? "GET" : "POST";
@@ -32,8 +53,6 @@ async function request(address, { method, body, signal, login = authorization() 
       : failure(0, "The node does not answer. Check that it runs and that you can reach it.");
   });
   if (response.ok) return response;
-  // Another tab may have passed on a login in the meantime.
-  if (response.status === 401 && (login === authorization() || !authorization())) dropLogin();
   const error = await response.json().catch(() => ({}));
   throw failure(error.error_code ?? response.status, error.message ?? `The answer was HTTP ${response.status}.`);
 }

@@ -3,6 +3,8 @@
 // The password or token is only in the `sessionStorage` of each tab. A new tab asks the others for it, on a channel that
 // only pages of this origin can join. `localStorage` has a random id of the login and no secret. A login is valid only
 // while that id exists, so logging out also ends it in tabs that sleep or are restored later.
+//
+// A login is `{ id, renewals, authorization }`. One from a provider also has `refreshToken`, `renewAt` and `expiresAt`.
 
 /* global BroadcastChannel */
 
@@ -10,6 +12,7 @@ import { store } from "./store.js";
 
 /** A reverse proxy may serve several clusters under one origin. */
 const KEY = `klamm.login:${location.pathname}`;
+const RENEWALS = `${KEY}:renewals`;
 /** The form appears if no tab has answered by then. A later answer still counts. */
 const ANSWER_MS = 500;
 
@@ -21,7 +24,7 @@ export const readOnly = () => Boolean(session.get()?.read_only);
 
 const isCurrent = (login) => Boolean(login) && login.id === localStorage.getItem(KEY);
 
-function ownLogin() {
+export function ownLogin() {
   const login = JSON.parse(sessionStorage.getItem(KEY));
   return isCurrent(login) ? login : undefined;
 }
@@ -29,11 +32,26 @@ function ownLogin() {
 /** The value of the header `Authorization`; undefined without a login. */
 export const authorization = () => ownLogin()?.authorization;
 
-export function keepLogin(authorization) {
+export const isSignedOn = () => ownLogin()?.renewAt !== undefined;
+
+export function keepLogin(login) {
   const id = crypto.getRandomValues(new Uint32Array(4)).join("-");
-  sessionStorage.setItem(KEY, JSON.stringify({ id, authorization }));
+  sessionStorage.setItem(KEY, JSON.stringify({ ...login, id, renewals: 0 }));
+  localStorage.removeItem(RENEWALS);
   localStorage.setItem(KEY, id);
 }
+
+/** Replaces the tokens of `old` in all tabs, unless the user has logged out meanwhile. */
+export function keepRenewal(old, tokens) {
+  if (!isCurrent(old)) return;
+  const login = { ...tokens, id: old.id, renewals: old.renewals + 1 };
+  localStorage.setItem(RENEWALS, login.renewals);
+  tabs.postMessage(login);
+  accept(login);
+}
+
+/** Whether another tab has renewed this login, while this one slept or showed another page. */
+export const isOutdated = (login) => Number(localStorage.getItem(RENEWALS)) > login.renewals;
 
 /** For a login that the node has rejected. */
 export function dropLogin() {
@@ -52,28 +70,43 @@ export function logOut() {
   restart();
 }
 
-/** The id of the last login that another tab has passed on. */
+/** Changes when this tab gets a login from another one, or new tokens. */
 export const received = store(undefined);
 
 const tabs = new BroadcastChannel(KEY);
+const arrivals = new EventTarget();
+
+function accept(login) {
+  sessionStorage.setItem(KEY, JSON.stringify(login));
+  received.set(`${login.id}:${login.renewals}`);
+  arrivals.dispatchEvent(new Event("login"));
+}
+
+tabs.onmessage = ({ data }) => {
+  const own = ownLogin();
+  if (data === "ask") {
+    if (own && !isOutdated(own)) tabs.postMessage(own);
+  } else if (isCurrent(data) && (!own || data.renewals > own.renewals)) {
+    accept(data);
+  }
+};
+
+/** Calls `listener` once, when a login arrives. `signal` removes it. */
+export const onLogin = (listener, signal) => arrivals.addEventListener("login", listener, { once: true, signal });
+
+/** Resolves when another tab has passed on its login, or none has answered. */
+export function askOtherTabs() {
+  return new Promise((resolve) => {
+    onLogin(resolve, AbortSignal.timeout(ANSWER_MS));
+    setTimeout(resolve, ANSWER_MS);
+    tabs.postMessage("ask");
+  });
+}
+
+if (!ownLogin()) sessionStorage.removeItem(KEY);
 
 /** Resolves when this tab knows whether it has a login. */
-export const askedOtherTabs = new Promise((resolve) => {
-  tabs.onmessage = ({ data }) => {
-    if (data === "ask") {
-      if (ownLogin()) tabs.postMessage(ownLogin());
-    } else if (!ownLogin() && isCurrent(data)) {
-      sessionStorage.setItem(KEY, JSON.stringify(data));
-      received.set(data.id);
-      resolve();
-    }
-  };
-  if (ownLogin()) return resolve();
-  sessionStorage.removeItem(KEY);
-  if (localStorage.getItem(KEY) === null) return resolve();
-  tabs.postMessage("ask");
-  setTimeout(resolve, ANSWER_MS);
-});
+export const askedOtherTabs = ownLogin() || localStorage.getItem(KEY) === null ? Promise.resolve() : askOtherTabs();
 
 function restartIfEnded() {
   const login = JSON.parse(sessionStorage.getItem(KEY));

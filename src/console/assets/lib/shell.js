@@ -1,7 +1,7 @@
 // `klamm` commands, quoted for a shell.
 
 import { matcher } from "./format.js";
-import { authorization, session } from "./session.js";
+import { authorization, isSignedOn, session } from "./session.js";
 import { store } from "./store.js";
 
 const CONTROL = /[\0-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]/g;
@@ -58,13 +58,23 @@ function authorityFile({ path }) {
   return (isLocal && path) || "ca.pem";
 }
 
-function connection() {
-  if (profile.get()) return { profile: profile.get() };
-  const { address, has_tls, is_authenticated, principal, command_login: login = {} } = session.get() ?? {};
-  const scheme = is_authenticated && authorization()?.split(" ")[0];
+function server() {
+  const { address, has_tls, command_login: login = {} } = session.get() ?? {};
   return {
     "bootstrap-server": !/^(127\.0\.0\.1|localhost):9092$/.test(address) && address,
     ...(login.authority ? { ca: authorityFile(login.authority) } : { tls: has_tls }),
+  };
+}
+
+/** Creates the profile that the other commands of a user with a single sign-on need. */
+export const loginCommand = () => klamm("login", [], server());
+
+function connection() {
+  if (profile.get() || isSignedOn()) return { profile: profile.get() || "work" };
+  const { is_authenticated, principal, command_login: login = {} } = session.get() ?? {};
+  const scheme = is_authenticated && authorization()?.split(" ")[0];
+  return {
+    ...server(),
     cert: login.needs_certificate && "client.pem",
     user: scheme === "Basic" && principal.replace(/^User:/, ""),
     mechanism: scheme === "Bearer" ? "OAUTHBEARER" : scheme === "Basic" && login.needs_plain && "PLAIN",

@@ -1,8 +1,9 @@
-// The form for a password or a token.
+// The button for a single sign-on, and the form for a password or a token.
 
 import { logIn } from "../lib/api.js";
-import { submitting, useAction, useForm } from "../lib/hooks.js";
+import { submitting, useAction, useForm, useLoad } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/html.js";
+import { goToProvider, offered } from "../lib/sign-on.js";
 import { Button, Field, Segments } from "../ui/controls.js";
 import { Failure } from "../ui/states.js";
 
@@ -13,7 +14,15 @@ function authorization({ kind, user = "", password = "", token = "" }) {
   return `Bearer ${token.trim()}`;
 }
 
-export function Login() {
+function SignOn({ signedOn }) {
+  const redirectUrl = useLoad(offered, []).data;
+  const failed = useLoad(() => signedOn, []).data;
+  const { busy, error, run } = useAction();
+  return html`${redirectUrl && html`<${Button} kind="primary" busy=${busy} onClick=${() => run(() => goToProvider(redirectUrl))}>Log in with your company account<//>`}
+    <${Failure} error=${error ?? (busy ? undefined : failed)} />`;
+}
+
+export function Login({ signedOn }) {
   const { values, set, bind } = useForm({ kind: "password" });
   const { busy, error, run } = useAction();
   useEffect(() => {
@@ -22,9 +31,10 @@ export function Login() {
   }, [values.kind]);
   const isExposed = location.protocol === "http:" && !isSecureContext;
   return html`<main class="alone">
-    <form class="card stack padded login" onSubmit=${submitting(() => run(() => logIn(authorization(values))))}>
+    <form class="card stack padded login" onSubmit=${submitting(() => run(() => logIn({ authorization: authorization(values) })))}>
       <span class="brand"><img src="console/assets/icon.svg" alt="" />klamm</span>
       <div><h1>Log in</h1><p class="muted">Use the same account as your Kafka clients.</p></div>
+      <${SignOn} signedOn=${signedOn} />
       <${Segments} label="Kind of login" options=${[
         ["password", "Password"],
         ["token", "Token"],

@@ -4,8 +4,8 @@ import { plural, visible } from "../lib/format.js";
 import { isShortcut, useKeys } from "../lib/hooks.js";
 import { html, useEffect, useRef, useState } from "../lib/html.js";
 import { go, link, route } from "../lib/route.js";
-import { authorization, logOut, readOnly, session } from "../lib/session.js";
-import { klamm, profile, setProfile } from "../lib/shell.js";
+import { authorization, isSignedOn, logOut, readOnly, session } from "../lib/session.js";
+import { klamm, loginCommand, profile, setProfile } from "../lib/shell.js";
 import { Button, Field } from "./controls.js";
 import { Dialog } from "./dialog.js";
 import { Icon } from "./icon.js";
@@ -110,14 +110,14 @@ function CommandLogin({ onClose }) {
   return html`<${Dialog} label="How commands log in" onClose=${onClose}>
     <div class="stack padded">
       <h2>How commands log in</h2>
-      <p>The commands below the screens connect as you do here.${authorization() && html` They ask for your password or token, or take it from <code>KLAMM_PASSWORD</code>.`}</p>
+      <p>The commands below the screens connect as you do here.${isSignedOn() ? " Log in with this command first." : authorization() && html` They ask for your password or token, or take it from <code>KLAMM_PASSWORD</code>.`}</p>
       ${authority && html`<p>On another machine than the node’s, they need the cluster’s authority in the current folder: <a href=${download} download="ca.pem">download ca.pem</a>.</p>`}
       ${needs_certificate && html`<p>They expect your certificate and its key in <code>client.pem</code>.</p>`}
       <${Field} label="Profile" placeholder="None" hint="If you have a profile for this cluster in ~/.config/klamm, the commands use it instead."
         value=${profile.get()} onInput=${(event) => setProfile(event.target.value)} />
       <div class="actions end"><${Button} onClick=${onClose}>Close<//></div>
     </div>
-    <${Command} text=${klamm("topic list")} />
+    <${Command} text=${isSignedOn() ? loginCommand() : klamm("topic list")} />
   <//>`;
 }
 

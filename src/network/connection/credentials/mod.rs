@@ -5,7 +5,9 @@
 //! - with SCRAM, the broker must prove that it knows the password, too
 
 mod mechanism;
+mod saved_login;
 mod scram;
+mod sign_on_client;
 pub(super) mod token;
 
 use std::fmt;
@@ -19,7 +21,9 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use self::mechanism::Mechanism;
+pub use self::saved_login::SavedLogin;
 use self::scram::{Account, Scram};
+pub use self::sign_on_client::SignOnClient;
 use self::token::Tokens;
 pub use self::token::{TokenProvider, TokenSource};
 use super::error::ClientError;

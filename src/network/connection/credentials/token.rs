@@ -1,23 +1,21 @@
-//! The tokens of OAUTHBEARER: a fixed one, a file that another program renews, or a provider that gives them for client
-//! credentials (RFC 6749, section 4.4).
+//! The tokens of OAUTHBEARER: a fixed one, a file that another program renews, a provider that gives them for client
+//! credentials (RFC 6749, section 4.4), or those of `klamm login`.
 //!
 //! Invariant: no error shows a token or a secret.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
-use hyper::{Request, StatusCode, Uri};
+use hyper::{StatusCode, Uri};
 use parking_lot::Mutex;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
+use super::saved_login::SavedLogin;
 use super::{MECHANISM, Mechanism, SECRET};
-use crate::http;
-use crate::security::sasl::download::{read_file, send_to};
+use crate::security::sasl::download::{error_code, post_form, read_file, seconds_in, url_encoded};
 use crate::security::tls::TlsClient;
-use klamm_base::base64;
 use klamm_base::tasks::blocking;
 
 // The names of the texts. Links store them.
@@ -35,7 +33,6 @@ const SEPARATOR: &str = "\u{1}";
 const PATIENCE: Duration = Duration::from_secs(8);
 /// Between two requests to the provider after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
-const ANSWER_BYTES: usize = 1 << 20;
 /// In seconds, for a provider that does not tell.
 const USUAL_LIFETIME: u32 = 60;
 
@@ -47,6 +44,7 @@ pub enum TokenSource {
         token: String,
     },
     Provider(Box<TokenProvider>),
+    Saved(Arc<SavedLogin>),
 }
 
 pub struct TokenProvider {
@@ -88,6 +86,7 @@ impl Tokens {
             TokenSource::File { path, .. } => from_file(path).await?,
             // The box keeps HTTP out of the future of every connection.
             TokenSource::Provider(provider) => self.provided(provider).boxed().await?,
+            TokenSource::Saved(login) => login.token().await?,
         };
         let bearer = format!("auth=Bearer {token}");
         let extensions = self.extensions.iter().map(String::as_str);
@@ -147,6 +146,8 @@ impl Tokens {
         match &self.source {
             TokenSource::Fixed(token) => texts.push((SECRET, token)),
             TokenSource::File { path, token } => texts.extend([(FILE, &**path), (SECRET, token)]),
+            // The login of a person is not for storing elsewhere.
+            TokenSource::Saved(_) => {}
             TokenSource::Provider(it) => {
                 texts.extend([
                     (URL, &*it.url),
@@ -208,65 +209,32 @@ async fn from_file(path: &str) -> Result<String, String> {
 impl TokenProvider {
     /// Encodes the id and the secret as RFC 6749 (2.3.1) asks. Some providers do not decode them, so it is a choice.
     pub fn url_encoded(self) -> Self {
-        // As in Java's `URLEncoder`.
-        const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
-            .remove(b'*')
-            .remove(b'-')
-            .remove(b'.')
-            .remove(b'_');
         Self {
-            client_id: utf8_percent_encode(&self.client_id, RESERVED).to_string(),
-            client_secret: utf8_percent_encode(&self.client_secret, RESERVED).to_string(),
+            client_id: url_encoded(&self.client_id),
+            client_secret: url_encoded(&self.client_secret),
             ..self
         }
     }
 
-    /// A token and its lifetime. Redirects are not followed, because they would lead the secret to another server.
+    /// A token and its lifetime.
     async fn ask(&self) -> Result<(String, Duration), String> {
         let uri: Uri = self.url.parse().map_err(|_| "the URL is invalid")?;
-        let login = base64::encode(format!("{}:{}", self.client_id, self.client_secret).as_bytes());
-        let mut form = String::from("grant_type=client_credentials");
-        form.extend(
-            self.scope
-                .iter()
-                .map(|it| format!("&scope={}", utf8_percent_encode(it, NON_ALPHANUMERIC))),
-        );
-        let request = Request::builder()
-            .method("POST")
-            .header(AUTHORIZATION, format!("Basic {login}"))
-            .header(ACCEPT, "application/json")
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        let response = send_to(&uri, self.tls.as_ref(), request, form.into()).await?;
-        let (status, body) = http::read(response, ANSWER_BYTES)
-            .await
-            .map_err(|_| "the answer is incomplete or larger than 1 MiB")?;
-        token_in(status, &serde_json::from_slice(&body).unwrap_or_default())
+        let login = format!("{}:{}", self.client_id, self.client_secret);
+        let mut form = vec![("grant_type", "client_credentials")];
+        form.extend(self.scope.as_deref().map(|scope| ("scope", scope)));
+        let (status, answer) = post_form(&uri, self.tls.as_ref(), Some(&login), &form).await?;
+        token_in(status, &answer)
     }
 }
 
 fn token_in(status: StatusCode, answer: &Value) -> Result<(String, Duration), String> {
     if !status.is_success() {
-        // A description could repeat the secret.
-        let is_code = |it: &&str| {
-            it.len() < 40
-                && it
-                    .bytes()
-                    .all(|byte| byte.is_ascii_lowercase() || byte == b'_')
-        };
-        let code = answer["error"]
-            .as_str()
-            .filter(is_code)
-            .map(|it| format!(" ({it})"));
+        let code = error_code(answer).map(|it| format!(" ({it})"));
         return Err(format!("it answers {status}{}", code.unwrap_or_default()));
     }
     let token = answer["access_token"]
         .as_str()
         .ok_or("its answer has no access_token")?;
-    // Some providers send the number as a text.
-    let seconds = answer["expires_in"]
-        .to_string()
-        .trim_matches('"')
-        .parse()
-        .unwrap_or(USUAL_LIFETIME);
+    let seconds = seconds_in(&answer["expires_in"]).unwrap_or(USUAL_LIFETIME);
     Ok((token.to_owned(), Duration::from_secs(seconds.into())))
 }

@@ -187,14 +187,23 @@ impl Authentication {
         Ok(Step::Done(identity, Vec::new()))
     }
 
-    async fn check_token(&self, token: &str, at: &Surroundings) -> Result<jwt::Claims, String> {
+    pub(super) async fn check_token(
+        &self,
+        token: &str,
+        at: &Surroundings,
+    ) -> Result<jwt::Claims, String> {
         let rules = at.rules(Mechanism::OauthBearer);
         if rules.groups_claim().is_some() && at.image.klamm_version() < groups::SINCE_LEVEL {
             return Err(format!(
                 "{GROUPS_CLAIM} is set, but older nodes would ignore groups; finish the upgrade of all nodes"
             ));
         }
-        let origin = Origin::of(rules)?;
+        let origin = match at.config.sign_on(&at.listener) {
+            Some(sign_on) if rules.sasl_oauthbearer_jwks_endpoint_url.is_none() => {
+                Origin::of_issuer(sign_on.issuer, rules)?
+            }
+            _ => Origin::of(rules)?,
+        };
         let source = {
             let mut sources = self.key_sources.lock();
             let existing = sources.get(&at.listener);

@@ -1,4 +1,5 @@
-//! Reads a key set from a `file://`, `http://` or `https://` URL, with limits on size and time.
+//! Reads the documents of an identity provider from `file://`, `http://` or `https://` URLs, and posts forms to it,
+//! with limits on size and time.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -6,13 +7,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::body::Incoming;
-use hyper::header::{ACCEPT, HOST, LOCATION};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION};
 use hyper::http::request::Builder;
-use hyper::{Request, Response, Uri};
+use hyper::{Request, Response, StatusCode, Uri};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
 use tokio::net::TcpStream;
 
+use super::discovery::{self, Endpoints};
 use crate::http;
 use crate::security::tls::TlsClient;
+use klamm_base::base64;
 use klamm_base::config::def::sasl::{SaslConfig, file_of_url, jaas};
 use klamm_base::config::def::tls::TlsConfig;
 use klamm_base::tasks::blocking;
@@ -22,9 +27,11 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const REDIRECTS: usize = 10;
 
 /// Where the keys are, and which servers are trusted.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct Origin {
+    /// Of the keys; or of the issuer, whose discovery document has their URL.
     url: String,
+    is_issuer: bool,
     /// The options `ssl.*` of `sasl.jaas.config`.
     tls: BTreeMap<String, String>,
 }
@@ -33,6 +40,14 @@ impl Origin {
     pub fn of(config: &SaslConfig) -> Result<Self, String> {
         let url = config.sasl_oauthbearer_jwks_endpoint_url.clone();
         let url = url.ok_or("sasl.oauthbearer.jwks.endpoint.url is not set")?;
+        Self::new(url, false, config)
+    }
+
+    pub(super) fn of_issuer(issuer: &str, config: &SaslConfig) -> Result<Self, String> {
+        Self::new(issuer.to_owned(), true, config)
+    }
+
+    fn new(url: String, is_issuer: bool, config: &SaslConfig) -> Result<Self, String> {
         let mut tls = match &config.sasl_jaas_config {
             Some(text) => jaas::options(jaas::parse(text.reveal())?.into_iter()),
             None => BTreeMap::new(),
@@ -41,7 +56,11 @@ impl Origin {
         tls.retain(|name, value| {
             name.starts_with("ssl.") && !name.ends_with("store.type") && !value.is_empty()
         });
-        Ok(Self { url, tls })
+        Ok(Self {
+            url,
+            is_issuer,
+            tls,
+        })
     }
 
     pub fn is_file(&self) -> bool {
@@ -57,16 +76,28 @@ impl Origin {
         let reading = async {
             match file_of_url(&self.url) {
                 Some(path) => blocking(move || read_file(&path)).await,
-                None => self.fetch().await,
+                None if self.is_issuer => self.fetch(&self.discover().await?.keys).await,
+                None => self.fetch(&self.url).await,
             }
         };
         let read = tokio::time::timeout(PATIENCE, reading).await;
         read.unwrap_or_else(|_| Err(format!("no answer within {} s", PATIENCE.as_secs())))
     }
 
-    async fn fetch(&self) -> Result<Vec<u8>, String> {
-        let mut uri: Uri = self.url.parse().map_err(|_| "the URL is invalid")?;
+    pub(super) async fn discover(&self) -> Result<Endpoints, String> {
+        debug_assert!(self.is_issuer);
+        let url = discovery::url_of(&self.url);
+        let document = self.fetch(&url).await;
+        let document = document.map_err(|why| discovery::unreadable(&url, &why))?;
+        Endpoints::parse(&document, &self.url)
+    }
+
+    async fn fetch(&self, url: &str) -> Result<Vec<u8>, String> {
+        let mut uri: Uri = url.parse().map_err(|_| "the URL is invalid")?;
         for _ in 0..=REDIRECTS {
+            if self.is_issuer && !discovery::may_contact(&self.url, &uri.to_string()) {
+                return Err("the server redirects to a URL without https".into());
+            }
             let response = self.get(&uri).await?;
             match (response.status().as_u16(), response.headers().get(LOCATION)) {
                 (200, _) => {
@@ -84,30 +115,87 @@ impl Origin {
         Err(format!("the server redirects more than {REDIRECTS} times"))
     }
 
-    async fn get(&self, uri: &Uri) -> Result<Response<Incoming>, String> {
-        let tls = match is_tls(uri) {
-            true => Some(self.tls_client().await?),
-            false => None,
-        };
+    pub(super) async fn get(&self, uri: &Uri) -> Result<Response<Incoming>, String> {
+        let tls = self.tls_for(uri).await?;
         let accepted = "application/json, application/jwk-set+json, */*;q=0.1";
         let request = Request::builder().header(ACCEPT, accepted);
         send_to(uri, tls.as_ref(), request, Bytes::new()).await
     }
 
     /// Reads the stores each time, so that renewed ones apply.
-    async fn tls_client(&self) -> Result<TlsClient, String> {
+    pub(super) async fn tls_for(&self, uri: &Uri) -> Result<Option<TlsClient>, String> {
+        if !is_tls(uri) {
+            return Ok(None);
+        }
         let options = self.tls.clone();
         let opening = blocking(move || {
             let config = TlsConfig::of_client(|key| options.get(key).map(String::as_str))?;
             TlsClient::new(&config, true)
         });
         let client = opening.await;
-        client.map_err(|why| format!("sasl.jaas.config: {why}"))
+        client
+            .map(Some)
+            .map_err(|why| format!("sasl.jaas.config: {why}"))
     }
 }
 
+/// As Java's `URLEncoder` writes it, but with `%20` for a blank.
+pub(crate) fn url_encoded(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'*')
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'_');
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+pub(super) fn query_of(fields: &[(&str, &str)]) -> String {
+    let fields = fields
+        .iter()
+        .map(|(name, value)| format!("{name}={}", url_encoded(value)));
+    Vec::from_iter(fields).join("&")
+}
+
+/// `login` is `ID:SECRET`. The answer is null if it is not JSON. Redirects are not followed, because they would lead
+/// the secret to another server.
+pub(crate) async fn post_form(
+    uri: &Uri,
+    tls: Option<&TlsClient>,
+    login: Option<&str>,
+    fields: &[(&str, &str)],
+) -> Result<(StatusCode, Value), String> {
+    let mut request = Request::builder()
+        .method("POST")
+        .header(ACCEPT, "application/json")
+        .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+    if let Some(login) = login {
+        request = request.header(
+            AUTHORIZATION,
+            format!("Basic {}", base64::encode(login.as_bytes())),
+        );
+    }
+    let response = send_to(uri, tls, request, query_of(fields).into()).await?;
+    let read = http::read(response, SIZE).await;
+    let (status, body) = read.map_err(|_| "the answer is incomplete or larger than 1 MiB")?;
+    Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
+}
+
+/// The code in an error of OAuth. Its description is never shown, because it could repeat a secret.
+pub(crate) fn error_code(answer: &Value) -> Option<&str> {
+    let code = answer["error"].as_str()?;
+    let is_plain = code
+        .bytes()
+        .all(|byte| byte.is_ascii_lowercase() || byte == b'_');
+    (code.len() < 40 && is_plain).then_some(code)
+}
+
+/// Some providers send numbers as texts.
+pub(crate) fn seconds_in(field: &Value) -> Option<u32> {
+    field.to_string().trim_matches('"').parse().ok()
+}
+
 /// Sends a request to an identity provider. `request` gets the path and the host of `uri`.
-pub(crate) async fn send_to(
+async fn send_to(
     uri: &Uri,
     tls: Option<&TlsClient>,
     request: Builder,

@@ -12,6 +12,7 @@ mod authentication;
 mod bearer;
 mod credential;
 mod delegation;
+mod discovery;
 pub(crate) mod download;
 mod exchange;
 mod failure;
@@ -21,6 +22,7 @@ mod key_source;
 mod mechanism;
 mod plain;
 mod scram;
+pub mod sign_on;
 
 pub use authentication::{Authentication, Surroundings};
 pub use credential::{

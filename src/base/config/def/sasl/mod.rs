@@ -39,7 +39,7 @@ keys! {
         "connections.max.reauth.ms" = "0" => connections_max_reauth_ms: i64 { millis }
 
         /// URL of the public keys (JWKS) for the tokens of OAUTHBEARER: `https://`, `http://` or
-        /// `file://`. Without it, klamm rejects all tokens.
+        /// `file://`. Without it, klamm rejects all tokens, unless `console.oidc.client.id` lets it ask the issuer.
         "sasl.oauthbearer.jwks.endpoint.url" = null => sasl_oauthbearer_jwks_endpoint_url: Option<String>
             { form("a URL that begins with https://, http:// or file:///", check_url), example("https://login.example.org/keys.json") }
 

@@ -1,0 +1,121 @@
+//! The document in which an issuer lists its endpoints (OpenID Connect Discovery). Pure.
+//!
+//! Invariant: all endpoints have HTTPS, or are on this machine together with the issuer.
+
+use serde_json::Value;
+
+use klamm_base::config::sign_on::ISSUER;
+use klamm_base::urls::is_protected_url;
+
+#[derive(Debug)]
+pub(super) struct Endpoints {
+    pub keys: String,
+    pub authorization: String,
+    pub token: String,
+    pub device: Option<String>,
+    /// Whether the secret of a client belongs into the form, and not into the header `Authorization`.
+    pub wants_secret_in_form: bool,
+}
+
+pub(super) fn url_of(issuer: &str) -> String {
+    format!(
+        "{}/.well-known/openid-configuration",
+        issuer.trim_end_matches('/')
+    )
+}
+
+pub(super) fn unreadable(url: &str, why: &str) -> String {
+    format!("cannot read {url}: {why}; check that the provider runs, and {ISSUER}")
+}
+
+/// A provider on another machine must not direct a node to the services of its own machine.
+pub(super) fn may_contact(issuer: &str, url: &str) -> bool {
+    is_protected_url(url) && (url.starts_with("https:") || issuer.starts_with("http:"))
+}
+
+impl Endpoints {
+    pub fn parse(document: &[u8], issuer: &str) -> Result<Self, String> {
+        let document: Value = serde_json::from_slice(document).unwrap_or_default();
+        match document["issuer"].as_str() {
+            None => return Err(unreadable(&url_of(issuer), "it is no discovery document")),
+            Some(own) if own != issuer => {
+                return Err(format!(
+                    "the provider calls itself {own:?}, but {ISSUER} is {issuer:?}"
+                ));
+            }
+            Some(_) => {}
+        }
+        let optional = |name: &str| match document[name].as_str() {
+            Some(url) if !may_contact(issuer, url) => {
+                Err(format!("the provider's {name} is not an https:// URL"))
+            }
+            url => Ok(url.map(str::to_owned)),
+        };
+        let required =
+            |name: &str| optional(name)?.ok_or_else(|| format!("the provider has no {name}"));
+        let methods = document["token_endpoint_auth_methods_supported"].as_array();
+        let supports = |method: &str| methods.is_some_and(|all| all.iter().any(|it| it == method));
+        Ok(Self {
+            keys: required("jwks_uri")?,
+            authorization: required("authorization_endpoint")?,
+            token: required("token_endpoint")?,
+            device: optional("device_authorization_endpoint")?,
+            wants_secret_in_form: supports("client_secret_post")
+                && !supports("client_secret_basic"),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn parse(issuer: &str, own: &str, token: &str) -> Result<Endpoints, String> {
+        let document = json!({
+            "issuer": own,
+            "jwks_uri": "https://a.example/keys",
+            "authorization_endpoint": "https://a.example/auth",
+            "token_endpoint": token,
+        });
+        Endpoints::parse(document.to_string().as_bytes(), issuer)
+    }
+
+    #[test]
+    fn issuer_must_be_the_configured_one() {
+        let error = parse(
+            "https://a.example",
+            "https://a.example/",
+            "https://a.example/t",
+        )
+        .unwrap_err();
+        assert!(
+            error.contains(r#""https://a.example/", but sasl.oauthbearer.expected.issuer"#),
+            "{error}"
+        );
+        assert!(
+            Endpoints::parse(b"<html>", "https://a.example")
+                .unwrap_err()
+                .contains(ISSUER)
+        );
+    }
+
+    #[test]
+    fn only_a_local_issuer_has_endpoints_without_tls() {
+        let (remote, local) = ("https://a.example", "http://127.0.0.1:1");
+        for (issuer, token, is_accepted) in [
+            (remote, "https://b.example/t", true),
+            (remote, "http://a.example/t", false),
+            (remote, "http://127.0.0.1:2/t", false),
+            (local, "http://127.0.0.1:2/t", true),
+            (local, "http://a.example/t", false),
+        ] {
+            assert_eq!(
+                parse(issuer, issuer, token).is_ok(),
+                is_accepted,
+                "{issuer} {token}"
+            );
+        }
+    }
+}

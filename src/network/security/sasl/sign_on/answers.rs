@@ -1,0 +1,204 @@
+//! What the answers of a provider mean. Pure.
+//!
+//! Invariant: no reason has a token, a code or a secret.
+
+use hyper::StatusCode;
+use serde_json::Value;
+
+use super::messages::Refusal::{self, Rejected, Unavailable};
+use super::messages::{Device, Step};
+use crate::security::sasl::download::{error_code, seconds_in};
+use klamm_base::config::sign_on::{
+    AUDIENCE, CLIENT_ID, CLIENT_SECRET, ISSUER, REDIRECT_URL, SCOPES, SignOnConfig,
+};
+use klamm_base::ids::TimestampMs;
+use klamm_base::urls::is_protected_url;
+use klamm_base::words::duration;
+
+pub(super) fn refusal(step: &Step, status: StatusCode, answer: &Value) -> Refusal {
+    let code = error_code(answer).unwrap_or("");
+    let of_config = |advice: &str| Unavailable(format!("the provider answers {code}; {advice}"));
+    match (code, step) {
+        ("access_denied", _) => Rejected("the login was denied at the provider".into()),
+        ("expired_token", _) => Rejected("the code has expired".into()),
+        ("invalid_grant", Step::Renew { .. }) => {
+            Rejected("the session at the provider has ended".into())
+        }
+        ("invalid_grant", Step::Redeem { .. }) => Rejected(format!(
+            "the provider rejects the code: it has expired, or the nodes differ in {REDIRECT_URL}"
+        )),
+        ("invalid_grant", _) => Rejected("the provider rejects the code".into()),
+        ("invalid_scope", _) => of_config(&format!("check {SCOPES}")),
+        (
+            "unauthorized_client" | "unsupported_grant_type" | "invalid_request",
+            Step::StartDevice | Step::Poll { .. },
+        ) => of_config(&format!(
+            "allow the device flow for the client {CLIENT_ID}, and check {CLIENT_SECRET}"
+        )),
+        ("invalid_client" | "unauthorized_client", _) => {
+            of_config(&format!("check {CLIENT_ID} and {CLIENT_SECRET}"))
+        }
+        ("", _) => Unavailable(format!("the provider answers {status}")),
+        _ => Unavailable(format!("the provider answers {status} ({code})")),
+    }
+}
+
+pub(super) fn device(answer: &Value, verifier: String) -> Result<Device, Refusal> {
+    let text = |names: &[&str]| {
+        let found = names.iter().find_map(|name| answer[name].as_str());
+        let missing = || Unavailable(format!("the answer of the provider has no {}", names[0]));
+        found.map(str::to_owned).ok_or_else(missing)
+    };
+    // Google uses the second name.
+    let url = text(&["verification_uri", "verification_url"])?;
+    if !is_protected_url(&url) {
+        return Err(Unavailable(
+            "the provider's verification_uri is not an https:// URL".into(),
+        ));
+    }
+    Ok(Device {
+        device_code: text(&["device_code"])?,
+        verifier,
+        user_code: text(&["user_code"])?,
+        url,
+        // The defaults of RFC 8628, and of usual providers.
+        interval_seconds: seconds_in(&answer["interval"]).unwrap_or(5),
+        lifetime_seconds: seconds_in(&answer["expires_in"]).unwrap_or(600),
+    })
+}
+
+/// What a new ID token needs in addition to the checks of every token, whose errors would say less. Returns its
+/// lifetime in milliseconds.
+pub(super) fn check_id_token(
+    claims: &Value,
+    nonce: Option<&str>,
+    config: &SignOnConfig<'_>,
+    now_ms: TimestampMs,
+) -> Result<i64, Refusal> {
+    if claims["iss"] != config.issuer {
+        return Err(Unavailable(format!(
+            "the token is from {}, but {ISSUER} is {:?}",
+            claims["iss"], config.issuer
+        )));
+    }
+    let audience = &claims["aud"];
+    let audiences = audience
+        .as_array()
+        .map_or(std::slice::from_ref(audience), Vec::as_slice);
+    if !audiences.iter().any(|it| it == config.client_id) {
+        return Err(Unavailable(format!(
+            "the token is for {audience}, but {CLIENT_ID} and {AUDIENCE} have {:?}",
+            config.client_id
+        )));
+    }
+    if claims
+        .get("azp")
+        .is_some_and(|party| party != config.client_id)
+    {
+        return Err(Unavailable(format!(
+            "the token was issued to {}, and not to {CLIENT_ID}",
+            claims["azp"]
+        )));
+    }
+    if nonce.is_some_and(|nonce| claims["nonce"] != nonce) {
+        return Err(Rejected("the token belongs to another login".into()));
+    }
+    let time = |name: &str| {
+        claims[name]
+            .as_f64()
+            .map(|seconds| (seconds * 1000.0) as TimestampMs)
+    };
+    let (Some(issued_ms), Some(expires_ms)) = (time("iat"), time("exp")) else {
+        return Err(Unavailable("the token lacks the claim iat or exp".into()));
+    };
+    let ahead_ms = issued_ms.saturating_sub(now_ms);
+    let skew_ms = i64::from(config.tokens.sasl_oauthbearer_clock_skew_seconds) * 1000;
+    if ahead_ms > skew_ms || expires_ms <= now_ms {
+        return Err(Unavailable(format!(
+            "the clock of the provider is {} {} that of this node; set the clocks right. sasl.oauthbearer.clock.skew.seconds is for small differences",
+            duration(ahead_ms.saturating_abs()),
+            if ahead_ms > 0 { "ahead of" } else { "behind" }
+        )));
+    }
+    Ok(expires_ms - now_ms)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use klamm_base::config::BrokerConfig;
+
+    const NOW: i64 = 1_000_000;
+
+    fn checked(change: Value) -> Result<i64, Refusal> {
+        let mut claims =
+            json!({"iss": "me", "aud": "klamm", "nonce": "n", "iat": NOW, "exp": NOW + 60});
+        claims
+            .as_object_mut()
+            .unwrap()
+            .extend(change.as_object().unwrap().clone());
+        let config = SignOnConfig {
+            issuer: "me",
+            client_id: "klamm",
+            client_secret: None,
+            redirect_url: None,
+            scopes: &[],
+            tokens: &BrokerConfig::default().sasl,
+        };
+        check_id_token(&claims, Some("n"), &config, NOW * 1000)
+    }
+
+    #[test]
+    fn wrong_token_names_the_config() {
+        assert_eq!(
+            checked(json!({"aud": ["other", "klamm"], "azp": "klamm"})),
+            Ok(60_000)
+        );
+        for (change, named) in [
+            (json!({"iss": "other"}), ISSUER),
+            (json!({"aud": ["kafka"]}), AUDIENCE),
+            (json!({"azp": "other"}), CLIENT_ID),
+            (
+                json!({"iat": NOW + 600, "exp": NOW + 660}),
+                "10 minutes ahead of",
+            ),
+            (
+                json!({"iat": NOW - 600, "exp": NOW - 540}),
+                "clock.skew.seconds",
+            ),
+        ] {
+            let Err(Unavailable(reason)) = checked(change) else {
+                panic!("{named}")
+            };
+            assert!(reason.contains(named), "{reason}");
+        }
+    }
+
+    #[test]
+    fn token_of_another_login_is_rejected() {
+        for nonce in [json!("other"), json!(null)] {
+            assert!(matches!(
+                checked(json!({ "nonce": nonce })),
+                Err(Rejected(_))
+            ));
+        }
+    }
+
+    #[test]
+    fn only_the_end_of_a_session_ends_a_login() {
+        let step = Step::Renew {
+            refresh_token: "hunter2".into(),
+        };
+        let of = |answer: Value| refusal(&step, StatusCode::BAD_REQUEST, &answer);
+        assert!(matches!(of(json!({"error": "invalid_grant"})), Rejected(_)));
+        for answer in [
+            json!({"error": "invalid_client"}),
+            json!({"error": "No hunter2", "error_description": "hunter2"}),
+            json!(null),
+        ] {
+            assert!(matches!(of(answer), Unavailable(reason) if !reason.contains("hunter2")));
+        }
+    }
+}
