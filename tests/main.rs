@@ -3,6 +3,7 @@
 
 mod support;
 
+mod audit;
 mod authorization;
 mod bad_input;
 mod bucket;

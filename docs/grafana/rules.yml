@@ -228,6 +228,21 @@ groups:
           summary: "the source of link {{ $labels.link }} got {{ $value }} records after the promotion"
           description: A producer still writes to the source. This cluster lacks these records.
 
+      - alert: KlammAuditLogFailing
+        expr: klamm_audit_failing > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit records to the {{ $labels.cause }}"
+          description: It drops records when its buffer is full. klamm cluster status says why.
+
+      - alert: KlammAuditRecordsDropped
+        expr: increase(klamm_audit_dropped_records_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has dropped records of its audit log"
+          description: klamm audit --check names the period.
+
       - alert: KlammBackupLate
         expr: klamm_backup_age_seconds > 2 * klamm_backup_interval_seconds + 60
         for: 10m

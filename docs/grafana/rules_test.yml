@@ -119,5 +119,7 @@ tests:
           - { labels: '{alertname="KlammLinkBehind"}', value: 1 }
           - { labels: '{alertname="KlammLinkPaused"}', value: 1 }
           - { labels: '{alertname="KlammLinkLateRecords"}', value: 1 }
+          - { labels: '{alertname="KlammAuditLogFailing"}', value: 1 }
+          - { labels: '{alertname="KlammAuditRecordsDropped"}', value: 1 }
           - { labels: '{alertname="KlammBackupLate"}', value: 1 }
           - { labels: '{alertname="KlammBucketObjectLost"}', value: 1 }

@@ -2,6 +2,7 @@
 //! data that all layers read: [`config`], [`metadata`] and [`metrics`].
 
 mod api_error;
+pub mod audit;
 pub mod base64;
 pub mod bind;
 pub mod cluster_clock;

@@ -1,5 +1,6 @@
 //! The topics that hold the cluster's state, and what is lost with them. Pure.
 
+use crate::audit::topic::AUDIT;
 use crate::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 
 /// The default of `schema.registry.topic`, here and in Confluent's registry.
@@ -40,6 +41,10 @@ pub fn loss(name: &str, registry_topic: &str) -> Option<Loss> {
         SHARE_GROUP_STATE => (
             "all share groups would get no records until their offsets are reset",
             "'klamm group delete GROUP' deletes the progress of one group",
+        ),
+        AUDIT => (
+            "it has the name of the audit log, which no client can delete or empty",
+            "audit.retention.ms limits the audit log",
         ),
         _ if name == SCHEMAS || name == registry_topic => (
             "schemas would be lost, and the records that use them could no longer be decoded",

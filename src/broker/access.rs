@@ -7,8 +7,10 @@ use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use tracing::warn;
 
+use klamm_base::audit;
 use klamm_base::config::def::authorizer::AuthorizerConfig;
-use klamm_base::metadata::access::{AccessImage, AclOperation, AclResourceType};
+use klamm_base::metadata::MetadataImage;
+use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::time::Mono;
 use klamm_network::security::Principal;
 use klamm_network::security::authorizer::denials::DenialLog;
@@ -36,10 +38,11 @@ impl Access {
     }
 
     /// Applies the ACLs of a metadata image.
-    pub fn follow(&self, image: &AccessImage, config: &AuthorizerConfig) {
+    pub fn follow(&self, image: &MetadataImage, config: &AuthorizerConfig) {
         if let Some(authorizer) = &self.authorizer {
-            let acls = image.acl_index().clone();
-            authorizer.store(Arc::new(Authorizer::with_index(config, acls)));
+            let mut next = Authorizer::with_index(config, image.access().acl_index().clone());
+            next.is_audit_name_taken = audit::topic::is_taken(image);
+            authorizer.store(Arc::new(next));
         }
     }
 

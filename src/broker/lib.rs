@@ -39,6 +39,7 @@ use crate::cluster_view::endpoints::Endpoints;
 use crate::cluster_view::failovers::Failovers;
 use crate::cluster_view::metadata_cache::MetadataCache;
 use crate::delivery::Shares;
+use klamm_base::audit::AuditLog;
 use klamm_base::concerns::Concerns;
 use klamm_base::config::BrokerConfig;
 use klamm_base::events::Events;
@@ -79,6 +80,8 @@ pub struct Broker {
     /// What logins of clients share.
     pub authentication: Authentication,
     pub sign_on: SignOn,
+    /// `None` if it is off.
+    pub audit: Option<Arc<AuditLog>>,
     /// What clients may do.
     pub access: Access,
     /// How much clients may use.

@@ -3,6 +3,7 @@
 
 mod acl;
 mod arguments;
+mod audit;
 mod backup;
 pub mod bench;
 mod choice;
@@ -51,7 +52,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 pub use self::version::Source;
 
 const AFTER_HELP: &str = "\
-Commands connect to 127.0.0.1:9092, unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another broker. Most of them also work with Kafka; doctor, backup, link, health, login, whoami and parts of cluster need klamm. serve, dump, completion, man, version, config keys and config import need no broker. --output json prints output for programs.
+Commands connect to 127.0.0.1:9092, unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another broker. Most of them also work with Kafka; doctor, audit, backup, link, health, login, whoami and parts of cluster need klamm. serve, dump, completion, man, version, config keys and config import need no broker. --output json prints output for programs.
 
 Topics, groups and transactional ids are arguments. The options of Kafka's tools do the same: --topic orders, --group billing, --transactional-id payments-1.
 
@@ -100,6 +101,8 @@ enum Command {
     Login(connect::sign_on::LoginArgs),
     /// Show the user and the groups of this login
     Whoami(whoami::WhoamiArgs),
+    /// Show who logged in, changed something or was refused
+    Audit(audit::AuditArgs),
     /// Show and set limits for users, client ids and addresses
     Quota(quota::QuotaArgs),
     /// Show the cluster: brokers, quorum, features and disks
@@ -152,6 +155,7 @@ pub fn run(words: Vec<OsString>, source: Source) -> ExitCode {
         Command::User(args) => user::run(args),
         Command::Login(args) => connect::sign_on::run(args),
         Command::Whoami(args) => whoami::run(args),
+        Command::Audit(args) => audit::run(args),
         Command::Quota(args) => quota::run(args),
         Command::Cluster(args) => cluster::run(args),
         Command::Backup(args) => backup::run(args),

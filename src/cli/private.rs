@@ -12,6 +12,7 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 use tracing::warn;
 
+use klamm_base::audit;
 use klamm_node::METADATA_DIR;
 use klamm_storage::journal;
 use klamm_storage::names::{LogDirName, SET_ASIDE};
@@ -35,7 +36,13 @@ pub fn keep_from_others(dirs: &[String]) {
 
 /// Whether an entry of a data directory is klamm's, and has records or metadata.
 fn has_data(name: &str) -> bool {
-    [METADATA_DIR, SET_ASIDE, journal::FILE_NAME].contains(&name)
+    [
+        METADATA_DIR,
+        SET_ASIDE,
+        journal::FILE_NAME,
+        audit::FILE_NAME,
+    ]
+    .contains(&name)
         || name.starts_with("unused.")
         || LogDirName::parse(name) != LogDirName::Foreign
 }

@@ -12,6 +12,7 @@
 
 pub mod aborted;
 pub mod acls;
+pub mod audit;
 pub mod balance;
 pub mod bounds;
 pub mod bucket;

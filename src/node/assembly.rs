@@ -5,6 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::Launch;
+use klamm_base::audit::AuditLog;
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::config::protection::Protection;
 use klamm_base::config::{BrokerConfig, Settings};
@@ -36,7 +37,7 @@ pub(super) fn assemble(
     launch: &Launch,
     config: &BrokerConfig,
     settings: Settings,
-    metrics: Arc<Metrics>,
+    (metrics, audit): (Arc<Metrics>, Option<Arc<AuditLog>>),
     peers: Arc<Peers>,
     controller: ControllerHandle,
     replicas: ReplicaManager,
@@ -46,6 +47,9 @@ pub(super) fn assemble(
     let cluster_clock = ClusterClock::new(clock.clone());
     let protection = Protection::of(&settings);
     let events = peers.events().clone();
+    audit
+        .iter()
+        .for_each(|log| events.share_resets_with(log.clone()));
     let mut broker = Broker {
         id,
         metrics,
@@ -58,6 +62,7 @@ pub(super) fn assemble(
         ),
         metadata: Default::default(),
         peers,
+        audit,
         sign_on: Default::default(),
         authentication: Default::default(),
         access: Access::new(&config.authorizer),

@@ -19,7 +19,8 @@ fn path(first_dir: &Path) -> PathBuf {
 
 /// Whether the node of this data directory was secured at its last start.
 pub fn was_secured(disk: &dyn Disk, first_dir: &Path) -> bool {
-    disk.exists(&path(first_dir))
+    let path = path(first_dir);
+    disk.exists(&path) && read(disk, &path).is_none_or(|it| it.is_secured())
 }
 
 /// Whether the node of this data directory read the groups in tokens at its last start.
@@ -57,7 +58,7 @@ pub fn check(disk: &dyn Disk, settings: Settings) -> Result<Settings, StartError
 /// Records the protection of a start that has succeeded. A full disk must not stop the node.
 pub(super) fn record(disk: &dyn Disk, first_dir: &Path, now: &Protection) {
     let path = path(first_dir);
-    let written = match now.is_secured() {
+    let written = match now.is_worth_keeping() {
         true if read(disk, &path).as_ref() == Some(now) => return,
         true => disk.replace(&path, now.to_text().as_bytes()),
         false if !disk.exists(&path) => return,

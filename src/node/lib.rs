@@ -13,6 +13,7 @@
 mod addresses;
 mod advertised;
 mod assembly;
+mod audit;
 mod catching_up;
 mod contacts;
 mod copies;
@@ -75,6 +76,7 @@ pub struct Node {
     /// Ends only the service of clients.
     stop_serving: CancellationToken,
     tier: Arc<Tier>,
+    audit: Option<Arc<audit::Audit>>,
     tasks: TaskTracker,
     controller: Option<RunningController>,
     upkeep: Upkeep,
@@ -178,6 +180,9 @@ impl Node {
         let deadline = tokio::time::Instant::now() + timeout;
         let mut impatient = std::pin::pin!(impatient);
         let mut why = None;
+        if let Some(audit) = &self.audit {
+            audit.before_stop().await;
+        }
         if self.controller.is_some() {
             // No other node will upload what clients write from now on.
             if self.broker.peers.is_alone() {

@@ -208,6 +208,9 @@ pub(super) async fn close(
         broker.shares.shutdown();
         broker.report_all_given_up();
         broker.events().close();
+        if let Some(Err(error)) = broker.audit.as_ref().map(|it| it.close()) {
+            warn!(%error, "cannot write the last records of the audit log");
+        }
         broker.replicas.close(epoch)
     }));
     match closing.await {

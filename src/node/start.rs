@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::addresses::{self, OwnListeners};
 use super::advertised::Watch;
+use super::audit::Audit;
 use super::identity::{self, Identity};
 use super::listening::{Sockets, bind, serve};
 use super::unused::Existing;
@@ -22,6 +23,7 @@ use super::{
     Launch, METADATA_DIR, Node, StartError, assembly, copies, data_dirs, error, joining,
     last_start, observe, others, stages, standing,
 };
+use klamm_base::audit::AuditLog;
 use klamm_base::config::{BrokerConfig, Settings};
 use klamm_base::metadata::{MetadataRecord, uuid64};
 use klamm_base::metrics::Metrics;
@@ -67,6 +69,7 @@ struct Start {
 /// A broker with open logs and a running controller, which has not joined its cluster yet.
 struct Assembled {
     broker: Arc<Broker>,
+    audit: Option<Arc<Audit>>,
     config: BrokerConfig,
     bound: Vec<Listener>,
     own: OwnListeners,
@@ -241,20 +244,40 @@ impl Start {
         };
         joining::done(&*machine.disk, &self.metadata_dir());
         let metrics = self.metrics.clone();
+        let place = (machine.disk.clone(), &*self.data_dirs[0]);
+        let log = AuditLog::new(
+            &config.audit,
+            (id, peers.process_id()),
+            place,
+            machine.clock.clone(),
+            metrics.clone(),
+        );
         let broker = assembly::assemble(
             &self.launch,
             &config,
             settings,
-            metrics,
+            (metrics, log.clone().filter(|_| config.audit.is_enabled)),
             peers,
             started.handle,
             replicas,
         );
+        let audit = log.map(|log| Audit::new(broker.clone(), log));
+        if let Some(audit) = audit.clone() {
+            let writing = async move { tokio::join!(audit.keep_writing(), audit.keep_watching()) };
+            self.vital(
+                "audit-buffer",
+                self.stop
+                    .clone()
+                    .run_until_cancelled_owned(writing)
+                    .map(drop),
+            );
+        }
         self.restarting("peer-watch", &broker, others::watch);
         // Nodes may need the dynamic values of TLS to reach each other.
         broker.effective.follow(&broker.controller.image());
         Ok(Assembled {
             broker,
+            audit,
             config,
             bound,
             own,
@@ -270,6 +293,7 @@ impl Start {
     async fn join(self, assembled: Assembled) -> Result<Node, StartError> {
         let Assembled {
             broker,
+            audit,
             config,
             mut bound,
             own,
@@ -337,6 +361,14 @@ impl Start {
         broker.wait_for_published_protection().await;
         let listening = early.unwrap_or_else(serve);
         tier.use_client(listening.links.client());
+        if let Some(audit) = audit.clone() {
+            let client = Arc::new(listening.links.client());
+            self.restarting("audit-copy", &broker, move |_, stop| {
+                let (audit, client) = (audit.clone(), client.clone());
+                stop.run_until_cancelled_owned(async move { audit.keep_copying(client).await })
+                    .map(drop)
+            });
+        }
         let _ = self.observed.set(observe::Observed {
             broker: broker.clone(),
             links: listening.links.clone(),
@@ -353,6 +385,7 @@ impl Start {
             stop: self.stop,
             stop_serving,
             tier,
+            audit,
             tasks: self.tasks,
             controller: Some(controller),
             upkeep,

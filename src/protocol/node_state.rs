@@ -23,6 +23,11 @@ pub const CLOSING_TOPICS: &str = "closing-topics";
 /// The kind of the event that a replica was elected after a crash, and a longer log has appeared since.
 pub const SHORTER_LOG: &str = "shorter-log";
 
+/// The kinds of the concerns that the audit log cannot write its buffer, cannot copy it, or has dropped records.
+pub const AUDIT_BUFFER: &str = "audit-buffer";
+pub const AUDIT_TOPIC: &str = "audit-topic";
+pub const AUDIT_DROPS: &str = "audit-drops";
+
 /// The tagged field of GetTelemetrySubscriptions in which `klamm group describe` gets the reports, as
 /// JSON. Kafka ignores it.
 pub const REPORTS_TAG: i32 = 10_000;

@@ -4,6 +4,7 @@
 //! `model`. The `store` reads that from the registry's topic, and appends the records of a change.
 
 mod api;
+mod audit;
 mod capacity;
 mod decide;
 mod errors;

@@ -8,12 +8,15 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::audit;
 use crate::decide::cache::Cache;
 use crate::decide::scene::{Age, Decision, Scene};
 use crate::model::record::Record;
 use crate::store::reader::{Reader, View};
 use crate::store::writer::Writer;
 use crate::{capacity, events};
+use klamm_base::ErrorCode;
+use klamm_broker::api::audit::UNRECORDED;
 use klamm_broker::api::session::Session;
 use klamm_network::quota::QuotaKind;
 use klamm_web::{Error, Node, Threads, Turns, quota};
@@ -126,6 +129,10 @@ impl Service {
         let writer = timeout_at(deadline, self.writer.lock()).await;
         let mut writer = writer.map_err(|_| timed_out(None))?;
         writer.obstacle = None;
+        let change = job
+            .session
+            .begin_change("AlterSchemas", || audit::resources_of(&decision.records));
+        let mut change = change.await.map_err(|_| Error::new(50003, UNRECORDED))?;
         let attempts = async {
             while !decision.records.is_empty()
                 && let Some(newer) = writer.write(&self.reader, &view, &decision.records).await?
@@ -139,10 +146,18 @@ impl Service {
                     .events()
                     .record(event.by(job.session.actor()));
             }
+            // Another node may have registered a version in the meantime.
+            change.replace_resources(|| audit::resources_of(&decision.records));
             Ok(decision.answer)
         };
         let attempts = self.reader.node.stop().run_until_cancelled(attempts);
         let result = timeout_at(deadline, attempts).await.ok().flatten();
+        match &result {
+            Some(Ok(_)) => {}
+            Some(Err(_)) => change.fail(ErrorCode::InvalidRequest.code()),
+            None => change.fail(ErrorCode::RequestTimedOut.code()),
+        }
+        change.finish();
         result.unwrap_or_else(|| Err(timed_out(writer.obstacle.take())))
     }
 

@@ -7,15 +7,18 @@ use std::path::Path;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{FindCoordinatorRequest, InitProducerIdRequest, MetadataRequest};
-use klamm_broker::api::table::for_clients;
+use klamm_broker::api::table::{Class, for_clients};
 
+use crate::audit::records::{ON, summary, wait_for};
 use crate::authorization::rights::{self, ALLOW, DENY, acl, log_in};
 use crate::authorization::row::{Row, World};
 use crate::authorization::{
     cluster_requests, data_requests, group_requests, share_requests, tokens, topic_requests,
 };
+use crate::cli::terminal::Terminal;
 use crate::support::Client;
 use crate::support::everyday::text;
+use crate::support::process::BrokerProcess;
 use crate::support::waiting::eventually;
 
 const RECORDED: &str = include_str!("kafka-4.4.0.tsv");
@@ -241,6 +244,87 @@ fn rules_for_groups_give_the_same_answers() {
         &stages(&rows()),
         RulesFor::Groups,
     ));
+}
+
+/// The requests of the rows that change nothing, although their API can.
+const WITHOUT_CHANGE: [&str; 0] = [];
+
+#[test]
+fn every_permitted_change_and_every_denial_is_in_the_audit_log() {
+    let rows = rows();
+    let stages = stages(&rows);
+    let users = users(&stages, RulesFor::Users);
+    let settings = [ON[0], ON[1], "audit.access.topics=*"];
+    let node = rights::start(users.values().map(|(user, _)| user.clone()), &settings);
+    let answers = answers(|| node.connect(), &stages, RulesFor::Users);
+    rights::connect(&node, "admin").create_topic("last", &[]);
+    let at = Terminal::at(&node);
+    at.file("password", "x");
+    let admin = "--user admin --mechanism PLAIN --password-file password";
+    let records = wait_for(
+        &at,
+        admin,
+        &["User:admin change Success CreateTopics topic:last"],
+    );
+    let records = Vec::from_iter(records.iter().map(summary));
+    let mut wrong = Vec::new();
+    for stage in &stages {
+        let (user, name) = (
+            &users[&stage.title()].0,
+            stage.row.name.split(' ').next().unwrap(),
+        );
+        let has = |begin: &str| {
+            records
+                .iter()
+                .any(|it| it.starts_with(&format!("User:{user} {begin}")))
+        };
+        let class = for_clients().find(|api| api.name == name).unwrap().class;
+        let answer = &answers[&format!("{}\t{}", stage.row.name, stage.title())];
+        let is_right = match class {
+            _ if answer.split(' ').any(|code| DENIED.contains(&code)) => {
+                has("denial") && (!stage.rights.is_empty() || !has("change"))
+            }
+            Class::Change if stage.is_complete() => {
+                has(&format!("change Unknown {name} ")) != WITHOUT_CHANGE.contains(&stage.row.name)
+            }
+            Class::Data if stage.is_complete() => has("access"),
+            _ => true,
+        };
+        if !is_right {
+            wrong.push(format!("{}: {}", stage.row.name, stage.title()));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn every_change_is_refused_while_a_required_audit_log_fails() {
+    let mut broker = BrokerProcess::start(&rights::secured([]).each_ref().map(String::as_str));
+    let connect = |broker: &BrokerProcess| {
+        let mut admin = Client::connect(broker.address());
+        log_in(&mut admin, "admin");
+        admin
+    };
+    let world = prepare(&mut connect(&broker));
+    broker.stop();
+    std::fs::create_dir(broker.data().join("audit-buffer")).unwrap();
+    broker.start_with(&[ON[0], "audit.required=true"]);
+    let mut admin = connect(&broker);
+    let is_change = |row: &Row| {
+        let api = for_clients().find(|api| row.name.split(' ').next() == Some(api.name));
+        api.unwrap().class == Class::Change && !WITHOUT_CHANGE.contains(&row.name)
+    };
+    let answers = rows()
+        .into_iter()
+        .filter(is_change)
+        .map(|row| (row.name, (row.ask)(&mut admin, &world)));
+    let policy_violation = |answer: &str| {
+        answer
+            .split(|it: char| !it.is_ascii_digit())
+            .any(|code| code == "44")
+    };
+    let accepted = Vec::from_iter(answers.filter(|(_, answer)| !policy_violation(answer)));
+    assert!(accepted.is_empty(), "{accepted:#?}");
 }
 
 fn assert_recorded(answers: &BTreeMap<String, String>) {

@@ -11,13 +11,16 @@ use klamm_base::metrics::http::Part;
 use klamm_broker::server::limits::{Bounds, ConnectionLimits};
 use klamm_broker::server::lobby::Lobby;
 use klamm_broker::server::shared::Shared;
-use klamm_web::{Node, Routes};
+use klamm_web::{Node, Route, Routes};
 
 use super::client::Http;
+use crate::audit::records;
 use crate::authorization::rights::{ALLOW, DENY, acl};
 use crate::authorization::tokens;
+use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
 use crate::support::everyday::text;
+use crate::support::waiting::eventually;
 
 /// `admin` may do everything. `alice` and `bob` have no rights.
 pub const SETTINGS: [&str; 6] = [
@@ -35,7 +38,15 @@ pub fn node(more: &[&str]) -> TestNode {
 
 /// For [`Rights`].
 pub fn node_with_tokens(more: &[&str]) -> TestNode {
-    node(&[&tokens::settings(), more].concat())
+    node(
+        &[
+            &tokens::settings()[..],
+            &records::ON,
+            &["audit.access.topics=*"],
+            more,
+        ]
+        .concat(),
+    )
 }
 
 pub fn user(node: &TestNode, name: &str) -> Http {
@@ -159,7 +170,15 @@ impl<'a> Rights<'a> {
         let bob = call(user(self.node, "bob"));
         let bearer = format!("Bearer {}", tokens::token("ann", &["interns"]));
         let intern = call(Http::to(self.node.address()).with("authorization", &bearer));
+        let before = self.audited_so_far(route);
         let admin = call(user(self.node, "admin"));
+        if let Some(before) = before {
+            let recorded = self.audited_so_far(route).unwrap();
+            assert!(
+                recorded > before,
+                "{method} {path} leaves no record in the audit log"
+            );
+        }
         assert_eq!(intern.status, bob.status, "{method} {path}: {intern:?}");
         let is_refusal = |body: &str| body.contains(r#""error_code":403"#);
         assert!(
@@ -177,6 +196,31 @@ impl<'a> Rights<'a> {
                 "{method} {path} must be {denied:?}: {other:?}, and for admin {admin:?}"
             );
         }
+    }
+
+    /// The number of changes of `admin` in the audit log. `None` if the route is not of that class.
+    fn audited_so_far(&self, route: &Route) -> Option<usize> {
+        // Records are in the class of access. Consumers do routine work, like those of Kafka's protocol.
+        if !route.is_change() || route.records_for.is_some() || route.path.starts_with("/consumers")
+        {
+            return None;
+        }
+        let (at, log) = (
+            Terminal::at(self.node),
+            self.node.node().broker().audit.as_ref().unwrap(),
+        );
+        at.file("password", "secret");
+        eventually("the copy", || log.is_copied().then_some(()));
+        let all = records::read(
+            &at,
+            "--user admin --mechanism PLAIN --password-file password",
+        )
+        .unwrap();
+        Some(
+            all.iter()
+                .filter(|it| records::summary(it).starts_with("User:admin change"))
+                .count(),
+        )
     }
 
     /// Fails unless all routes of a part were checked whose path is selected.

@@ -5,6 +5,7 @@
 
 use std::cmp::Ordering;
 
+use super::def::audit::AUDIT_RETENTION;
 use super::def::balance::{AUTO_BALANCE, CORDONED_LOG_DIRS};
 use super::def::bucket::ENABLE_BY_DEFAULT;
 use super::def::{BROKER, TOPIC};
@@ -15,7 +16,8 @@ use crate::deliberate_bug::{Bug, has_bug};
 use crate::ids::BrokerId;
 
 /// Broker keys that must have one value, although no topic key has them as its default.
-const BROKER_KEYS: [&str; 9] = [
+const BROKER_KEYS: [&str; 10] = [
+    AUDIT_RETENTION,
     "cluster.voters",
     "cluster.voter.timeout.ms",
     "num.partitions",

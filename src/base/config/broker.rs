@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::def::BROKER;
+use super::def::audit::AuditConfig;
 use super::def::authorizer::AuthorizerConfig;
 use super::def::balance::BalanceConfig;
 use super::def::bucket::BucketConfig;
@@ -35,6 +36,7 @@ pub struct BrokerConfig {
     /// By name of the listener, in upper case.
     pub listener_security: BTreeMap<String, ListenerSecurity>,
     pub authorizer: AuthorizerConfig,
+    pub audit: AuditConfig,
     pub quota: QuotaConfig,
     pub cluster: ClusterConfig,
     /// The defaults of new topics. For the values of one topic, use
@@ -79,6 +81,7 @@ impl BrokerConfig {
             sasl: SaslConfig::read(text),
             listener_security: BTreeMap::new(),
             authorizer: AuthorizerConfig::read(text),
+            audit: AuditConfig::read(text),
             quota: QuotaConfig::read(text),
             cluster: ClusterConfig::read(text),
             log: LogDefaults::read(text),
@@ -149,6 +152,18 @@ impl BrokerConfig {
             let is_taken = |at: &String| network.listeners().iter().any(|one| one.takes_http(at));
             let is_free = !address.as_ref().is_some_and(is_taken);
             rule(is_free, key, "have a different port than", "listeners", "");
+        }
+        for (key, is_set) in [
+            ("audit.access.topics", !self.audit.access_topics.is_empty()),
+            ("audit.required", self.audit.is_required),
+        ] {
+            rule(
+                self.audit.is_enabled || !is_set,
+                key,
+                "be set together with",
+                "audit.enable",
+                ", or nothing is recorded",
+            );
         }
         rule(
             self.http_security_listener().is_some(),

@@ -11,7 +11,9 @@ use tokio::sync::Notify;
 
 use super::event::{Event, Kind};
 use super::file::EventFile;
+use super::resets::reset_in;
 use super::store::Store;
+use crate::audit::AuditLog;
 use crate::disk::Disk;
 use crate::ids::BrokerId;
 use crate::tasks::spawn_vital_thread;
@@ -29,7 +31,7 @@ const BACKLOG_MAX: usize = 500;
 
 /// Ignores all events until it is opened.
 #[derive(Default)]
-pub struct Events(OnceLock<Arc<Journal>>);
+pub struct Events(OnceLock<Arc<Journal>>, OnceLock<Arc<AuditLog>>);
 
 struct Journal {
     node: BrokerId,
@@ -55,6 +57,11 @@ struct State {
 }
 
 impl Events {
+    /// Only coordinators know which commits are resets, so the audit log learns of them here.
+    pub fn share_resets_with(&self, log: Arc<AuditLog>) {
+        let _ = self.1.set(log);
+    }
+
     /// Loads the earlier events of this node from its first data directory.
     pub fn open(&self, node: BrokerId, clock: Clock, disk: Arc<dyn Disk>, dir: &Path) {
         let mut state = State::default();
@@ -72,6 +79,11 @@ impl Events {
 
     /// Records something that has happened for certain.
     pub fn record(&self, mut event: Event) {
+        if let Some(log) = self.1.get() {
+            reset_in(&event)
+                .into_iter()
+                .for_each(|it| log.record_result(it));
+        }
         let Some(journal) = self.0.get() else {
             return;
         };

@@ -12,6 +12,7 @@
 mod event;
 mod file;
 mod journal;
+mod resets;
 mod store;
 #[cfg(test)]
 mod tests;

@@ -2,8 +2,9 @@
 
 use super::def::{Area, Metric};
 use super::{
-    authentication, authorization, bucket, cleaner, clients, connections, controller, groups, http,
-    links, log, logging, partitions, process, quorum, quota, replication, requests, share, topics,
+    audit, authentication, authorization, bucket, cleaner, clients, connections, controller,
+    groups, http, links, log, logging, partitions, process, quorum, quota, replication, requests,
+    share, topics,
 };
 
 /// The areas of metrics.
@@ -13,6 +14,7 @@ pub static AREAS: &[&Area] = &[
     &connections::AREA,
     &authentication::AREA,
     &authorization::AREA,
+    &audit::AREA,
     &http::AREA,
     &quota::AREA,
     &log::AREA,

@@ -9,6 +9,7 @@
 //! generated from the declarations.
 
 mod areas;
+pub mod audit;
 pub mod authentication;
 pub mod authorization;
 pub mod bucket;
@@ -49,6 +50,7 @@ pub use requests::{ApiMetrics, Exchange};
 pub use samples::{Label, Samples};
 pub use topics::{TopicMetrics, Topics};
 
+use self::audit::AuditMetrics;
 use self::authentication::AuthenticationMetrics;
 use self::authorization::AuthorizationMetrics;
 use self::groups::GroupMetrics;
@@ -66,6 +68,7 @@ pub struct Metrics {
     pub share: share::ShareMetrics,
     pub authentication: AuthenticationMetrics,
     pub authorization: AuthorizationMetrics,
+    pub audit: AuditMetrics,
     pub http: http::HttpMetrics,
     listeners: Mutex<Vec<Arc<ListenerMetrics>>>,
 }
@@ -82,6 +85,7 @@ impl Metrics {
             share: share::ShareMetrics::default(),
             authentication: AuthenticationMetrics::default(),
             authorization: AuthorizationMetrics::default(),
+            audit: AuditMetrics::default(),
             http: http::HttpMetrics::default(),
             listeners: Mutex::default(),
         })
@@ -108,6 +112,7 @@ impl Metrics {
             self.authentication.collect(listener.name(), out);
         }
         self.authorization.collect(out);
+        self.audit.collect(out);
         self.http.collect(out);
         self.isr.collect(out);
         self.replication.collect(out);

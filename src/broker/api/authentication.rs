@@ -13,7 +13,10 @@ use super::session::Session;
 use crate::doctor::causes::access::failed_login;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metrics::authentication::Outcome;
-use klamm_network::security::sasl::{Exchange, Failure, Identity, Mechanism, Step, Surroundings};
+use klamm_network::security::Principal;
+use klamm_network::security::sasl::{
+    Authentication, Exchange, Failure, Identity, Mechanism, Step, Surroundings,
+};
 
 /// The broker's answer to a message of SASL.
 pub struct Answer {
@@ -50,6 +53,9 @@ pub async fn advance(
     let broker = &session.broker;
     let at = surroundings(session);
     let mechanism = attempt.mechanism;
+    let named = session
+        .audit_log()
+        .and_then(|_| Authentication::named_user(&attempt.exchange, message, &at));
     let step = match attempt.conflict {
         Some(previous) => Err(Failure::Told(format!(
             "SASL mechanism '{}' requested by client is not supported for re-authentication of mechanism '{}'",
@@ -79,6 +85,7 @@ pub async fn advance(
                     let lifetime = lifetime_ms.map(|ms| Duration::from_millis(ms as u64));
                     let expires = lifetime.and_then(|life| Instant::now().checked_add(life));
                     session.login.complete(&attempt, expires);
+                    session.audit_login(mechanism.name(), session.principal());
                     count(
                         session,
                         if is_again {
@@ -98,7 +105,7 @@ pub async fn advance(
         Err(failure) => failure,
     };
     let reason = failure.message(mechanism, session.is_authenticated());
-    refuse(session, &reason).await;
+    refuse(session, mechanism.name(), named.as_ref(), &reason).await;
     Err(reason)
 }
 
@@ -115,7 +122,13 @@ fn lifetime_ms(
 }
 
 /// Closes the connection after the response to the current request. Returns when it may be sent.
-pub async fn refuse(session: &Session, reason: &str) {
+pub async fn refuse(
+    session: &Session,
+    mechanism: &'static str,
+    user: Option<&Principal>,
+    reason: &str,
+) {
+    session.audit_failed_login(mechanism, user, reason);
     session.login.refuse();
     let is_again = session.is_authenticated();
     count(

@@ -19,15 +19,14 @@ use klamm_base::metadata::access::AclResourceType::{self, *};
 use klamm_network::security::authorizer::{Authorizer, Requester, Verdict};
 
 /// The name of the cluster in ACLs (`Resource.CLUSTER_NAME`).
-const CLUSTER_NAME: &str = "kafka-cluster";
+pub(super) const CLUSTER_NAME: &str = "kafka-cluster";
 
 impl Session {
     /// `None` if the client may do everything.
     #[inline]
-    fn authorizer(&self) -> Option<Guard<Arc<Authorizer>>> {
+    pub(super) fn authorizer(&self) -> Option<Guard<Arc<Authorizer>>> {
         let authorizer = self.broker.access.authorizer()?;
-        let is_member = self.node().is_some_and(|node| node.id >= 0);
-        (!is_member).then_some(authorizer)
+        (!self.is_member()).then_some(authorizer)
     }
 
     /// Whether the rights of the client are limited.
@@ -59,6 +58,41 @@ impl Session {
             .is_none_or(|authorizer| self.decide(&authorizer, operation, kind, name))
     }
 
+    /// [`may`](Self::may) for the records of a topic. The audit log may record that.
+    #[inline]
+    pub fn may_use(&self, operation: AclOperation, topic: &str) -> bool {
+        let is_allowed = self.may(operation, Topic, topic);
+        if let Some(log) = &self.broker.audit
+            && is_allowed
+            && log.config.records_access_to(topic)
+        {
+            self.audit_access(operation, topic, || self.rule(operation, Topic, topic).1);
+        }
+        is_allowed
+    }
+
+    /// Whether [`may_use`](Self::may_use) has anything to do.
+    #[inline]
+    pub fn is_watched(&self) -> bool {
+        let audit = self.broker.audit.as_ref();
+        self.is_limited()
+            || audit.is_some_and(|it| !it.config.access_topics.is_empty() && !self.is_member())
+    }
+
+    /// Whether the client may do an operation, and why, for the audit log.
+    pub(super) fn rule(
+        &self,
+        operation: AclOperation,
+        kind: AclResourceType,
+        name: &str,
+    ) -> (bool, String) {
+        let Some(authorizer) = self.authorizer() else {
+            return (true, "no authorizer".into());
+        };
+        let verdict = self.verdict(&authorizer, operation, kind, name);
+        (verdict.allowed, verdict.by.to_string())
+    }
+
     /// Whether `super.users` has the user or one of its groups.
     pub fn is_super_user(&self) -> bool {
         let groups = self.groups();
@@ -83,6 +117,7 @@ impl Session {
             broker
                 .access
                 .log_denial(now, who, operation, (kind, name), verdict.by);
+            self.audit_denial(operation, kind, name, &verdict.by);
             if !self.is_trying_out(operation, kind) {
                 let groups = self.groups();
                 let who = Requester::new(self.principal(), &groups);
@@ -108,7 +143,7 @@ impl Session {
         name: &str,
     ) -> Result<(), ErrorCode> {
         match self.may(operation, kind, name) {
-            true => Ok(()),
+            true => self.check_recorded(),
             false => Err(denial(kind)),
         }
     }
@@ -186,6 +221,7 @@ impl Session {
 impl Context<'_> {
     /// Checks the right on the cluster that the table names for this API.
     pub fn check_api(&self) -> Result<(), ErrorCode> {
+        self.session.check_recorded()?;
         if !self.session.is_limited() {
             return Ok(());
         }

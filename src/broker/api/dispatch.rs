@@ -13,8 +13,8 @@ use super::session::{Context, Session};
 use super::table::requests::*;
 use super::table::{self, Access, each_api, first};
 use super::{
-    Answered, Handled, Served, access, cluster, config, data, group, peer, run, share, topic,
-    transaction,
+    Answered, Handled, Served, access, changes, cluster, config, data, group, peer, run, share,
+    topic, transaction,
 };
 use crate::doctor::causes::access::Closing::{
     ExpiredLogin, NewVersion, OldVersion, OtherProtocol, UnreadableRequest,
@@ -32,14 +32,23 @@ const NODE_HANDSHAKE: [&str; 3] = ["PeerHello", "PeerProof", "JoinCluster"];
 
 type Handle = fn(&Arc<Session>, &RequestHeader, Bytes, Option<Reserved>, &mut Outbox) -> Handled;
 
+macro_rules! by_class {
+    (Change, $context:ident, $request:ident, $handle:path) => {
+        changes::run($context, $request, $handle)
+    };
+    ($other:ident, $context:ident, $request:ident, $handle:path) => {
+        $handle($context, $request)
+    };
+}
+
 macro_rules! handlers {
-    ($( $name:ident($request:ident) $min:literal ..= $max:literal => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? $([subject: $subject:ident])? ; )*) => {
+    ($( $name:ident($request:ident) $min:literal ..= $max:literal $class:ident => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? $([subject: $subject:ident])? ; )*) => {
         /// By the row of the table.
         static HANDLERS: &[Handle] = &[$( run::<$request> ),*];
 
         $( impl Served for $request {
             fn handle(self, context: &Context) -> Reply<Self::Response> {
-                $($module)::+::handle(context, self)
+                by_class!($class, context, self, $($module)::+::handle)
             }
 
             fn subject(&self) -> Option<Subject> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::audit::UNRECORDED;
 use super::reply::Reply;
 use super::session::Context;
 use klamm_base::ApiError;
@@ -59,6 +60,9 @@ where
     D: Future<Output = Result<R, ApiError>> + Send + 'static,
     R: Send,
 {
+    if let Err(code) = cx.session.check_recorded() {
+        return Reply::Now(respond(Err(ApiError::new(code, UNRECORDED))));
+    }
     if let Err(code) = cx.check_api() {
         return Reply::Now(respond(Err(code.into())));
     }

@@ -4,7 +4,10 @@ use super::authentication::{count, mechanisms, refuse, surroundings};
 use super::session::Session;
 use klamm_base::metrics::authentication::Outcome;
 use klamm_network::security::sasl::sign_on::messages::{self, Refusal, Step};
-use klamm_network::security::sasl::{Failure, Identity, Mechanism};
+use klamm_network::security::sasl::{Authentication, Failure, Identity, Mechanism};
+
+/// The mechanism of a password, in the audit log.
+pub const BASIC: &str = "HTTP Basic";
 
 /// The content of the header `Authorization`.
 pub enum Proof<'a> {
@@ -25,7 +28,13 @@ impl Session {
         let (broker, at) = (&self.broker, surroundings(self));
         let outcome = broker.sign_on.run(step, &broker.authentication, &at).await;
         if let Err(Refusal::Rejected(reason) | Refusal::Unavailable(reason)) = &outcome {
-            refuse(self, &format!("single sign-on: {reason}")).await;
+            refuse(
+                self,
+                "OpenID Connect",
+                None,
+                &format!("single sign-on: {reason}"),
+            )
+            .await;
         }
         outcome
     }
@@ -35,6 +44,10 @@ impl Session {
     pub async fn verify(&self, proof: Proof<'_>) -> Result<Identity, String> {
         let (at, enabled) = (surroundings(self), self.mechanisms());
         let authentication = &self.broker.authentication;
+        let (scheme, named) = match proof {
+            Proof::Password { user, .. } => (BASIC, Authentication::existing_user(user, &at)),
+            Proof::Token(_) => ("HTTP Bearer", None),
+        };
         let verified = match proof {
             Proof::Password { user, password } => {
                 authentication.password(user, password, &enabled, &at).await
@@ -47,11 +60,12 @@ impl Session {
         match verified {
             Ok(identity) => {
                 count(self, Outcome::Successful);
+                self.audit_login(scheme, &identity.principal);
                 Ok(identity)
             }
             Err(failure) => {
                 let reason = failure.message(Mechanism::Plain, false);
-                refuse(self, &reason).await;
+                refuse(self, scheme, named.as_ref(), &reason).await;
                 Err(reason)
             }
         }

@@ -7,8 +7,10 @@
 //! - a handler cannot fail, so errors here are caused by the peer or by a bug
 
 pub mod access;
+pub mod audit;
 mod authentication;
 mod authorization;
+mod changes;
 pub mod cluster;
 pub mod config;
 pub mod data;

@@ -18,6 +18,7 @@ use crate::Broker;
 use crate::cluster_view::endpoints::reached_at;
 use crate::doctor::fetches::Fetches;
 use crate::links::Forward;
+use klamm_base::audit::Tally;
 use klamm_base::config::def::tls::TlsConfig;
 use klamm_base::events::Actor;
 use klamm_base::ids::BrokerId;
@@ -75,6 +76,10 @@ pub struct Session {
     pub(super) fetches: OnceLock<Arc<Fetches>>,
     /// Set with the first fetch of a consumer in another rack.
     pub(super) redirects: OnceLock<Arc<Mutex<Redirects>>>,
+    /// Counts the writes and reads of the topics in `audit.access.topics`.
+    pub(super) tallies: Mutex<Tallies>,
+    /// Set while the current request is a change that `audit.required` forbids.
+    pub(super) is_unrecorded: AtomicBool,
     /// Set if a node has authenticated the client.
     vouched: OnceLock<()>,
     /// The session of the later requests on this connection.
@@ -93,6 +98,9 @@ pub struct Origin {
     pub principal: Option<Principal>,
     pub groups: Arc<Groups>,
 }
+
+/// By topic: the tally of writes, and that of reads.
+pub(super) type Tallies = Vec<(Box<str>, [Option<Arc<Tally>>; 2])>;
 
 /// Time for TLS and SASL after a connection was accepted.
 const LOGIN_TIME: Duration = Duration::from_secs(10);
@@ -201,6 +209,8 @@ impl Session {
             committed_group: AtomicU64::new(0),
             fetches: OnceLock::new(),
             redirects: OnceLock::new(),
+            tallies: Mutex::default(),
+            is_unrecorded: AtomicBool::new(false),
             vouched: OnceLock::new(),
             successor: OnceLock::new(),
         })
@@ -258,6 +268,8 @@ impl Session {
 
     pub(super) fn set_groups(&self, groups: Arc<Groups>) {
         self.groups.store(groups);
+        // Another rule may allow the access now.
+        self.tallies.lock().clear();
     }
 
     /// The controller, for changes that are recorded as those of this client.
@@ -415,6 +427,12 @@ impl Session {
     pub fn follower(&self) -> Option<BrokerId> {
         let node = self.node.get()?;
         (node.purpose == Purpose::Stream && node.id >= 0).then_some(node.id)
+    }
+
+    /// Whether the other end is a node of the cluster.
+    #[inline]
+    pub(super) fn is_member(&self) -> bool {
+        self.node.get().is_some_and(|node| node.id >= 0)
     }
 
     /// The node at the other end. `None` for clients.

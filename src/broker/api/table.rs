@@ -65,6 +65,23 @@ pub enum Access {
     Vouched,
 }
 
+/// What the audit log records of an API, beside its denials.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// One record before the handler, and one with the result. Its request implements `changes::Change`.
+    Change,
+    /// The handler calls `Session::may_use` for each topic.
+    Data,
+    /// The result of the login.
+    Login,
+    /// Nothing. The topics that Metadata creates are a change of their own.
+    Reading,
+    /// Nothing: the daily work of producers and consumers. The coordinator reports the commits that are resets.
+    Routine,
+    /// Nothing: traffic between nodes.
+    Internal,
+}
+
 pub struct Api {
     pub key: i16,
     pub name: &'static str,
@@ -73,6 +90,7 @@ pub struct Api {
     pub max: i16,
     /// Lowest version in the ApiVersions response. Only Produce lists versions below `min`.
     pub advertised_min: i16,
+    pub class: Class,
     pub access: Access,
     /// Clients need one of these rights on the cluster. Empty if the API needs none, or only for some
     /// requests. `Context::check_api` checks it.
@@ -84,116 +102,116 @@ pub struct Api {
 /// handlers can read this table without a circle of imports.
 macro_rules! each_api {
     ($then:ident) => { $then! {
-        Produce(ProduceRequest) 3..=13 => data::produce [advertised from 0];
-        Fetch(FetchRequest) 4..=18 => data::fetch [slices: data::fetch::each_slice];
-        ListOffsets(ListOffsetsRequest) 1..=11 => data::list_offsets;
-        Metadata(MetadataRequest) 0..=13 => cluster::metadata;
-        OffsetCommit(OffsetCommitRequest) 2..=10 => group::offset_commit [subject: commit];
-        OffsetFetch(OffsetFetchRequest) 1..=10 => group::offset_fetch;
-        FindCoordinator(FindCoordinatorRequest) 0..=6 => group::find_coordinator;
-        JoinGroup(JoinGroupRequest) 0..=9 => group::join_group [subject: join];
-        Heartbeat(HeartbeatRequest) 0..=4 => group::heartbeat [subject: heartbeat];
-        LeaveGroup(LeaveGroupRequest) 0..=5 => group::leave_group;
-        SyncGroup(SyncGroupRequest) 0..=5 => group::sync_group;
-        DescribeGroups(DescribeGroupsRequest) 0..=6 => group::describe_groups;
-        ListGroups(ListGroupsRequest) 0..=5 => group::list_groups;
-        SaslHandshake(SaslHandshakeRequest) 0..=1 => access::sasl_handshake;
-        ApiVersions(ApiVersionsRequest) 0..=5 => cluster::api_versions;
-        CreateTopics(CreateTopicsRequest) 2..=7 => topic::create_topics;
-        DeleteTopics(DeleteTopicsRequest) 1..=6 => topic::delete_topics;
-        DeleteRecords(DeleteRecordsRequest) 0..=2 => data::delete_records;
-        InitProducerId(InitProducerIdRequest) 0..=5 => transaction::init_producer_id [subject: init_producer_id];
-        OffsetForLeaderEpoch(OffsetForLeaderEpochRequest) 2..=4 => data::offset_for_leader_epoch;
-        AddPartitionsToTxn(AddPartitionsToTxnRequest) 0..=5 => transaction::add_partitions_to_txn [subject: add_partitions];
-        AddOffsetsToTxn(AddOffsetsToTxnRequest) 0..=4 => transaction::add_offsets_to_txn [subject: add_offsets];
-        EndTxn(EndTxnRequest) 0..=5 => transaction::end_txn [subject: end_transaction];
-        WriteTxnMarkers(WriteTxnMarkersRequest) 1..=2 => transaction::write_txn_markers [needs Alter | ClusterAction];
-        TxnOffsetCommit(TxnOffsetCommitRequest) 0..=6 => transaction::txn_offset_commit [subject: transactional_commit];
-        DescribeAcls(DescribeAclsRequest) 1..=3 => access::describe_acls [needs Describe];
-        CreateAcls(CreateAclsRequest) 1..=3 => access::create_acls [needs Alter];
-        DeleteAcls(DeleteAclsRequest) 1..=3 => access::delete_acls [needs Alter];
-        DescribeConfigs(DescribeConfigsRequest) 1..=4 => config::describe_configs;
-        AlterConfigs(AlterConfigsRequest) 0..=2 => config::alter_configs;
-        AlterReplicaLogDirs(AlterReplicaLogDirsRequest) 1..=2 => cluster::alter_replica_log_dirs [needs Alter];
-        DescribeLogDirs(DescribeLogDirsRequest) 1..=5 => cluster::describe_log_dirs [needs Describe];
-        SaslAuthenticate(SaslAuthenticateRequest) 0..=2 => access::sasl_authenticate;
-        CreatePartitions(CreatePartitionsRequest) 0..=3 => topic::create_partitions;
-        CreateDelegationToken(CreateDelegationTokenRequest) 1..=3 => access::create_delegation_token;
-        RenewDelegationToken(RenewDelegationTokenRequest) 1..=2 => access::renew_delegation_token;
-        ExpireDelegationToken(ExpireDelegationTokenRequest) 1..=2 => access::expire_delegation_token;
-        DescribeDelegationToken(DescribeDelegationTokenRequest) 1..=3 => access::describe_delegation_token;
-        DeleteGroups(DeleteGroupsRequest) 0..=3 => group::delete_groups;
-        ElectLeaders(ElectLeadersRequest) 0..=2 => topic::elect_leaders [needs Alter];
-        IncrementalAlterConfigs(IncrementalAlterConfigsRequest) 0..=1 => config::incremental_alter_configs;
-        AlterPartitionReassignments(AlterPartitionReassignmentsRequest) 0..=1 => topic::alter_partition_reassignments [needs Alter];
-        ListPartitionReassignments(ListPartitionReassignmentsRequest) 0..=0 => topic::list_partition_reassignments [needs Describe];
-        OffsetDelete(OffsetDeleteRequest) 0..=0 => group::offset_delete;
-        DescribeClientQuotas(DescribeClientQuotasRequest) 0..=1 => access::describe_client_quotas [needs DescribeConfigs];
-        AlterClientQuotas(AlterClientQuotasRequest) 0..=1 => access::alter_client_quotas [needs AlterConfigs];
-        DescribeUserScramCredentials(DescribeUserScramCredentialsRequest) 0..=0 => access::describe_user_scram_credentials [needs Describe];
-        AlterUserScramCredentials(AlterUserScramCredentialsRequest) 0..=0 => access::alter_user_scram_credentials [needs Alter];
-        DescribeQuorum(DescribeQuorumRequest) 0..=2 => cluster::describe_quorum [needs Describe];
-        UpdateFeatures(UpdateFeaturesRequest) 0..=2 => cluster::update_features [needs Alter];
-        DescribeCluster(DescribeClusterRequest) 0..=2 => cluster::describe_cluster;
-        DescribeProducers(DescribeProducersRequest) 0..=0 => data::describe_producers;
-        UnregisterBroker(UnregisterBrokerRequest) 0..=0 => cluster::unregister_broker [needs Alter];
-        DescribeTransactions(DescribeTransactionsRequest) 0..=0 => transaction::describe_transactions;
-        ListTransactions(ListTransactionsRequest) 0..=2 => transaction::list_transactions;
-        ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest) 0..=1 => group::consumer_group_heartbeat [subject: consumer_heartbeat];
-        ConsumerGroupDescribe(ConsumerGroupDescribeRequest) 0..=1 => group::consumer_group_describe;
-        GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest) 0..=0 => cluster::get_telemetry_subscriptions;
-        PushTelemetry(PushTelemetryRequest) 0..=0 => cluster::push_telemetry;
-        ListConfigResources(ListConfigResourcesRequest) 0..=1 => config::list_config_resources [needs DescribeConfigs];
-        DescribeTopicPartitions(DescribeTopicPartitionsRequest) 0..=0 => topic::describe_topic_partitions;
-        ShareGroupHeartbeat(ShareGroupHeartbeatRequest) 1..=1 => share::heartbeat [subject: share_heartbeat];
-        ShareGroupDescribe(ShareGroupDescribeRequest) 1..=1 => share::describe;
-        ShareFetch(ShareFetchRequest) 1..=2 => share::fetch [slices: share::fetch::each_slice];
-        ShareAcknowledge(ShareAcknowledgeRequest) 1..=2 => share::acknowledge;
-        AddRaftVoter(AddRaftVoterRequest) 0..=0 => cluster::raft_voter::add [needs Alter];
-        RemoveRaftVoter(RemoveRaftVoterRequest) 0..=0 => cluster::raft_voter::remove [needs Alter];
-        InitializeShareGroupState(InitializeShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
-        ReadShareGroupState(ReadShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
-        WriteShareGroupState(WriteShareGroupStateRequest) 0..=1 => share::state [needs ClusterAction];
-        DeleteShareGroupState(DeleteShareGroupStateRequest) 0..=0 => share::state [needs ClusterAction];
-        ReadShareGroupStateSummary(ReadShareGroupStateSummaryRequest) 0..=1 => share::state [needs ClusterAction];
-        StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest) 0..=1 => group::streams_group_heartbeat [subject: streams_heartbeat];
-        StreamsGroupDescribe(StreamsGroupDescribeRequest) 0..=1 => group::streams_group_describe;
-        DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest) 0..=1 => share::describe_offsets;
-        AlterShareGroupOffsets(AlterShareGroupOffsetsRequest) 0..=0 => share::alter_offsets;
-        DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest) 0..=0 => share::delete_offsets;
-        PeerHello(PeerHelloRequest) 0..=0 => peer::hello [access: Strangers];
-        PeerProof(PeerProofRequest) 0..=0 => peer::proof [access: Strangers];
-        JoinCluster(JoinClusterRequest) 0..=0 => peer::join [access: Strangers];
-        QuorumMessage(QuorumMessageRequest) 0..=0 => peer::quorum_message [access: Nodes];
-        Forward(ForwardRequest) 0..=0 => peer::forward [access: Nodes];
-        JoinToken(JoinTokenRequest) 0..=0 => peer::join_token [access: Strangers];
-        CompareNodes(CompareNodesRequest) 0..=0 => peer::compare_nodes [access: Nodes];
-        ReadReplica(ReadReplicaRequest) 0..=0 => peer::read_replica [access: Nodes];
-        DescribeNode(DescribeNodeRequest) 0..=0 => cluster::describe_node [access: Commands] [needs Describe];
-        CompareTransactions(CompareTransactionsRequest) 0..=0 => transaction::compare_transactions [access: Nodes];
-        ActAs(ActAsRequest) 0..=0 => peer::act_as [access: Nodes];
-        ForwardHttp(ForwardHttpRequest) 0..=0 => peer::forward_http [access: Vouched];
-        AppendAt(AppendAtRequest) 0..=0 => peer::append_at [access: Nodes];
-        Balance(BalanceRequest) 0..=0 => cluster::balance [access: Commands] [needs Describe];
-        DescribeEvents(DescribeEventsRequest) 0..=0 => cluster::describe_events [access: Commands] [needs Describe];
-        CopyEvents(CopyEventsRequest) 0..=0 => peer::copy_events [access: Nodes];
-        AlterVoter(AlterVoterRequest) 0..=0 => cluster::alter_voter [access: Commands] [needs Alter];
-        AlterLinks(AlterLinksRequest) 0..=0 => cluster::links::alter [access: Commands] [needs Alter];
-        DescribeLinks(DescribeLinksRequest) 0..=0 => cluster::links::describe [access: Commands] [needs Describe];
-        DescribeBucket(DescribeBucketRequest) 0..=0 => cluster::bucket::describe [access: Commands] [needs Describe];
-        TakeBucket(TakeBucketRequest) 0..=0 => cluster::bucket::take [access: Commands] [needs Alter];
-        BackupStep(BackupStepRequest) 0..=0 => cluster::bucket::step [access: Nodes];
-        ListBackups(ListBackupsRequest) 0..=0 => cluster::bucket::list [access: Commands] [needs Describe];
-        RunBackup(RunBackupRequest) 0..=0 => cluster::bucket::run [access: Commands] [needs Alter];
-        RestoreTopic(RestoreTopicRequest) 0..=0 => cluster::restores::begin [access: Commands] [needs Alter];
-        DescribeRestore(DescribeRestoreRequest) 0..=0 => cluster::restores::describe [access: Commands] [needs Alter];
-        DescribeProblems(DescribeProblemsRequest) 0..=0 => cluster::describe_problems [access: Commands];
-        FindUnread(FindUnreadRequest) 0..=0 => peer::find_unread [access: Nodes];
-        DescribeJobs(DescribeJobsRequest) 0..=0 => share::jobs::describe [access: Commands];
-        SkipJob(SkipJobRequest) 0..=0 => share::jobs::skip [access: Commands];
-        FindIdleWorkers(FindIdleWorkersRequest) 0..=0 => peer::workers::find [access: Nodes];
-        CallWorkers(CallWorkersRequest) 0..=0 => peer::workers::call [access: Nodes];
-        DescribeSession(DescribeSessionRequest) 0..=0 => access::describe_session [access: Commands];
+        Produce(ProduceRequest) 3..=13 Data => data::produce [advertised from 0];
+        Fetch(FetchRequest) 4..=18 Data => data::fetch [slices: data::fetch::each_slice];
+        ListOffsets(ListOffsetsRequest) 1..=11 Reading => data::list_offsets;
+        Metadata(MetadataRequest) 0..=13 Reading => cluster::metadata;
+        OffsetCommit(OffsetCommitRequest) 2..=10 Routine => group::offset_commit [subject: commit];
+        OffsetFetch(OffsetFetchRequest) 1..=10 Reading => group::offset_fetch;
+        FindCoordinator(FindCoordinatorRequest) 0..=6 Reading => group::find_coordinator;
+        JoinGroup(JoinGroupRequest) 0..=9 Routine => group::join_group [subject: join];
+        Heartbeat(HeartbeatRequest) 0..=4 Routine => group::heartbeat [subject: heartbeat];
+        LeaveGroup(LeaveGroupRequest) 0..=5 Routine => group::leave_group;
+        SyncGroup(SyncGroupRequest) 0..=5 Routine => group::sync_group;
+        DescribeGroups(DescribeGroupsRequest) 0..=6 Reading => group::describe_groups;
+        ListGroups(ListGroupsRequest) 0..=5 Reading => group::list_groups;
+        SaslHandshake(SaslHandshakeRequest) 0..=1 Login => access::sasl_handshake;
+        ApiVersions(ApiVersionsRequest) 0..=5 Reading => cluster::api_versions;
+        CreateTopics(CreateTopicsRequest) 2..=7 Change => topic::create_topics;
+        DeleteTopics(DeleteTopicsRequest) 1..=6 Change => topic::delete_topics;
+        DeleteRecords(DeleteRecordsRequest) 0..=2 Change => data::delete_records;
+        InitProducerId(InitProducerIdRequest) 0..=5 Routine => transaction::init_producer_id [subject: init_producer_id];
+        OffsetForLeaderEpoch(OffsetForLeaderEpochRequest) 2..=4 Reading => data::offset_for_leader_epoch;
+        AddPartitionsToTxn(AddPartitionsToTxnRequest) 0..=5 Routine => transaction::add_partitions_to_txn [subject: add_partitions];
+        AddOffsetsToTxn(AddOffsetsToTxnRequest) 0..=4 Routine => transaction::add_offsets_to_txn [subject: add_offsets];
+        EndTxn(EndTxnRequest) 0..=5 Routine => transaction::end_txn [subject: end_transaction];
+        WriteTxnMarkers(WriteTxnMarkersRequest) 1..=2 Change => transaction::write_txn_markers [needs Alter | ClusterAction];
+        TxnOffsetCommit(TxnOffsetCommitRequest) 0..=6 Routine => transaction::txn_offset_commit [subject: transactional_commit];
+        DescribeAcls(DescribeAclsRequest) 1..=3 Reading => access::describe_acls [needs Describe];
+        CreateAcls(CreateAclsRequest) 1..=3 Change => access::create_acls [needs Alter];
+        DeleteAcls(DeleteAclsRequest) 1..=3 Change => access::delete_acls [needs Alter];
+        DescribeConfigs(DescribeConfigsRequest) 1..=4 Reading => config::describe_configs;
+        AlterConfigs(AlterConfigsRequest) 0..=2 Change => config::alter_configs;
+        AlterReplicaLogDirs(AlterReplicaLogDirsRequest) 1..=2 Change => cluster::alter_replica_log_dirs [needs Alter];
+        DescribeLogDirs(DescribeLogDirsRequest) 1..=5 Reading => cluster::describe_log_dirs [needs Describe];
+        SaslAuthenticate(SaslAuthenticateRequest) 0..=2 Login => access::sasl_authenticate;
+        CreatePartitions(CreatePartitionsRequest) 0..=3 Change => topic::create_partitions;
+        CreateDelegationToken(CreateDelegationTokenRequest) 1..=3 Change => access::create_delegation_token;
+        RenewDelegationToken(RenewDelegationTokenRequest) 1..=2 Change => access::renew_delegation_token;
+        ExpireDelegationToken(ExpireDelegationTokenRequest) 1..=2 Change => access::expire_delegation_token;
+        DescribeDelegationToken(DescribeDelegationTokenRequest) 1..=3 Reading => access::describe_delegation_token;
+        DeleteGroups(DeleteGroupsRequest) 0..=3 Change => group::delete_groups;
+        ElectLeaders(ElectLeadersRequest) 0..=2 Change => topic::elect_leaders [needs Alter];
+        IncrementalAlterConfigs(IncrementalAlterConfigsRequest) 0..=1 Change => config::incremental_alter_configs;
+        AlterPartitionReassignments(AlterPartitionReassignmentsRequest) 0..=1 Change => topic::alter_partition_reassignments [needs Alter];
+        ListPartitionReassignments(ListPartitionReassignmentsRequest) 0..=0 Reading => topic::list_partition_reassignments [needs Describe];
+        OffsetDelete(OffsetDeleteRequest) 0..=0 Change => group::offset_delete;
+        DescribeClientQuotas(DescribeClientQuotasRequest) 0..=1 Reading => access::describe_client_quotas [needs DescribeConfigs];
+        AlterClientQuotas(AlterClientQuotasRequest) 0..=1 Change => access::alter_client_quotas [needs AlterConfigs];
+        DescribeUserScramCredentials(DescribeUserScramCredentialsRequest) 0..=0 Reading => access::describe_user_scram_credentials [needs Describe];
+        AlterUserScramCredentials(AlterUserScramCredentialsRequest) 0..=0 Change => access::alter_user_scram_credentials [needs Alter];
+        DescribeQuorum(DescribeQuorumRequest) 0..=2 Reading => cluster::describe_quorum [needs Describe];
+        UpdateFeatures(UpdateFeaturesRequest) 0..=2 Change => cluster::update_features [needs Alter];
+        DescribeCluster(DescribeClusterRequest) 0..=2 Reading => cluster::describe_cluster;
+        DescribeProducers(DescribeProducersRequest) 0..=0 Reading => data::describe_producers;
+        UnregisterBroker(UnregisterBrokerRequest) 0..=0 Change => cluster::unregister_broker [needs Alter];
+        DescribeTransactions(DescribeTransactionsRequest) 0..=0 Reading => transaction::describe_transactions;
+        ListTransactions(ListTransactionsRequest) 0..=2 Reading => transaction::list_transactions;
+        ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest) 0..=1 Routine => group::consumer_group_heartbeat [subject: consumer_heartbeat];
+        ConsumerGroupDescribe(ConsumerGroupDescribeRequest) 0..=1 Reading => group::consumer_group_describe;
+        GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest) 0..=0 Reading => cluster::get_telemetry_subscriptions;
+        PushTelemetry(PushTelemetryRequest) 0..=0 Routine => cluster::push_telemetry;
+        ListConfigResources(ListConfigResourcesRequest) 0..=1 Reading => config::list_config_resources [needs DescribeConfigs];
+        DescribeTopicPartitions(DescribeTopicPartitionsRequest) 0..=0 Reading => topic::describe_topic_partitions;
+        ShareGroupHeartbeat(ShareGroupHeartbeatRequest) 1..=1 Routine => share::heartbeat [subject: share_heartbeat];
+        ShareGroupDescribe(ShareGroupDescribeRequest) 1..=1 Reading => share::describe;
+        ShareFetch(ShareFetchRequest) 1..=2 Data => share::fetch [slices: share::fetch::each_slice];
+        ShareAcknowledge(ShareAcknowledgeRequest) 1..=2 Routine => share::acknowledge;
+        AddRaftVoter(AddRaftVoterRequest) 0..=0 Change => cluster::raft_voter::add [needs Alter];
+        RemoveRaftVoter(RemoveRaftVoterRequest) 0..=0 Change => cluster::raft_voter::remove [needs Alter];
+        InitializeShareGroupState(InitializeShareGroupStateRequest) 0..=0 Change => share::state [needs ClusterAction];
+        ReadShareGroupState(ReadShareGroupStateRequest) 0..=0 Reading => share::state [needs ClusterAction];
+        WriteShareGroupState(WriteShareGroupStateRequest) 0..=1 Change => share::state [needs ClusterAction];
+        DeleteShareGroupState(DeleteShareGroupStateRequest) 0..=0 Change => share::state [needs ClusterAction];
+        ReadShareGroupStateSummary(ReadShareGroupStateSummaryRequest) 0..=1 Reading => share::state [needs ClusterAction];
+        StreamsGroupHeartbeat(StreamsGroupHeartbeatRequest) 0..=1 Routine => group::streams_group_heartbeat [subject: streams_heartbeat];
+        StreamsGroupDescribe(StreamsGroupDescribeRequest) 0..=1 Reading => group::streams_group_describe;
+        DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest) 0..=1 Reading => share::describe_offsets;
+        AlterShareGroupOffsets(AlterShareGroupOffsetsRequest) 0..=0 Change => share::alter_offsets;
+        DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest) 0..=0 Change => share::delete_offsets;
+        PeerHello(PeerHelloRequest) 0..=0 Internal => peer::hello [access: Strangers];
+        PeerProof(PeerProofRequest) 0..=0 Internal => peer::proof [access: Strangers];
+        JoinCluster(JoinClusterRequest) 0..=0 Change => peer::join [access: Strangers];
+        QuorumMessage(QuorumMessageRequest) 0..=0 Internal => peer::quorum_message [access: Nodes];
+        Forward(ForwardRequest) 0..=0 Internal => peer::forward [access: Nodes];
+        JoinToken(JoinTokenRequest) 0..=0 Change => peer::join_token [access: Strangers];
+        CompareNodes(CompareNodesRequest) 0..=0 Internal => peer::compare_nodes [access: Nodes];
+        ReadReplica(ReadReplicaRequest) 0..=0 Internal => peer::read_replica [access: Nodes];
+        DescribeNode(DescribeNodeRequest) 0..=0 Reading => cluster::describe_node [access: Commands] [needs Describe];
+        CompareTransactions(CompareTransactionsRequest) 0..=0 Internal => transaction::compare_transactions [access: Nodes];
+        ActAs(ActAsRequest) 0..=0 Internal => peer::act_as [access: Nodes];
+        ForwardHttp(ForwardHttpRequest) 0..=0 Internal => peer::forward_http [access: Vouched];
+        AppendAt(AppendAtRequest) 0..=0 Internal => peer::append_at [access: Nodes];
+        Balance(BalanceRequest) 0..=0 Change => cluster::balance [access: Commands] [needs Describe];
+        DescribeEvents(DescribeEventsRequest) 0..=0 Reading => cluster::describe_events [access: Commands] [needs Describe];
+        CopyEvents(CopyEventsRequest) 0..=0 Internal => peer::copy_events [access: Nodes];
+        AlterVoter(AlterVoterRequest) 0..=0 Change => cluster::alter_voter [access: Commands] [needs Alter];
+        AlterLinks(AlterLinksRequest) 0..=0 Change => cluster::links::alter [access: Commands] [needs Alter];
+        DescribeLinks(DescribeLinksRequest) 0..=0 Reading => cluster::links::describe [access: Commands] [needs Describe];
+        DescribeBucket(DescribeBucketRequest) 0..=0 Reading => cluster::bucket::describe [access: Commands] [needs Describe];
+        TakeBucket(TakeBucketRequest) 0..=0 Change => cluster::bucket::take [access: Commands] [needs Alter];
+        BackupStep(BackupStepRequest) 0..=0 Internal => cluster::bucket::step [access: Nodes];
+        ListBackups(ListBackupsRequest) 0..=0 Reading => cluster::bucket::list [access: Commands] [needs Describe];
+        RunBackup(RunBackupRequest) 0..=0 Change => cluster::bucket::run [access: Commands] [needs Alter];
+        RestoreTopic(RestoreTopicRequest) 0..=0 Change => cluster::restores::begin [access: Commands] [needs Alter];
+        DescribeRestore(DescribeRestoreRequest) 0..=0 Reading => cluster::restores::describe [access: Commands] [needs Alter];
+        DescribeProblems(DescribeProblemsRequest) 0..=0 Reading => cluster::describe_problems [access: Commands];
+        FindUnread(FindUnreadRequest) 0..=0 Internal => peer::find_unread [access: Nodes];
+        DescribeJobs(DescribeJobsRequest) 0..=0 Reading => share::jobs::describe [access: Commands];
+        SkipJob(SkipJobRequest) 0..=0 Change => share::jobs::skip [access: Commands];
+        FindIdleWorkers(FindIdleWorkersRequest) 0..=0 Internal => peer::workers::find [access: Nodes];
+        CallWorkers(CallWorkersRequest) 0..=0 Internal => peer::workers::call [access: Nodes];
+        DescribeSession(DescribeSessionRequest) 0..=0 Reading => access::describe_session [access: Commands];
     } };
 }
 pub(super) use each_api;
@@ -206,7 +224,7 @@ macro_rules! first {
 pub(super) use first;
 
 macro_rules! apis {
-    ($( $name:ident($request:ident) $min:literal ..= $max:literal => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? $([subject: $subject:ident])? ; )*) => {
+    ($( $name:ident($request:ident) $min:literal ..= $max:literal $class:ident => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? $([subject: $subject:ident])? ; )*) => {
         /// All rows, in key order.
         pub static APIS: &[Api] = &[$( Api {
             key: <$request as ApiRequest>::KEY,
@@ -214,6 +232,7 @@ macro_rules! apis {
             min: $min,
             max: $max,
             advertised_min: first!($($from,)? $min),
+            class: Class::$class,
             access: first!($(Access::$access,)? Access::Clients),
             needs: &[$($(AclOperation::$needs),+)?],
             header_version: <$request as HeaderVersion>::header_version,

@@ -19,10 +19,11 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use uuid::Uuid;
 
 use super::current_config::overrides;
-use super::topics::{INTERNAL, is_internal};
+use super::topics::{INTERNAL, is_internal_topic};
 use crate::Broker;
 use crate::closing::Closing;
 use crate::transactions::markers;
+use klamm_base::audit::topic::is_taken;
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::{
@@ -168,9 +169,9 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
             ..GroupConfig::of(&broker.config())
         });
     }
-    if configured || delta.access {
+    if configured || delta.access || is_taken(old) != is_taken(new) {
         let config = broker.config();
-        broker.access.follow(new.access(), &config.authorizer);
+        broker.access.follow(new, &config.authorizer);
         broker.quotas.follow(new.access(), &config.quota);
     }
     for changed in delta
@@ -357,7 +358,7 @@ fn follow_topic(
         Some((applied, changed)) => (applied, changed.iter().copied().collect()),
         None => {
             let config = broker.effective.topic(new, &topic.name);
-            let applied = replicas.apply(topic, is_internal(&topic.name), config, is_new, now);
+            let applied = replicas.apply(topic, is_internal_topic(topic), config, is_new, now);
             (applied, (0..topic.partitions.len() as i32).collect())
         }
     };

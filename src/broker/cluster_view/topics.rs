@@ -13,7 +13,10 @@ use klamm_base::metadata::MetadataImage;
 use klamm_controller::ControllerHandle;
 use klamm_replica::partition::Partition;
 
+use klamm_base::ApiError;
+use klamm_base::audit::topic::{AUDIT, CREATION_TAG, is_protected};
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use klamm_base::metadata::TopicImage;
 
 /// Topics that only coordinators write to (`Topic.INTERNAL_TOPICS`).
 pub(super) const INTERNAL: &[&str] = &[CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE];
@@ -23,6 +26,11 @@ const TIMEOUT_MS: i32 = 30_000;
 
 pub fn is_internal(name: &str) -> bool {
     INTERNAL.contains(&name)
+}
+
+/// Also the audit log, which only its id tells from a topic of a user.
+pub fn is_internal_topic(topic: &TopicImage) -> bool {
+    is_internal(&topic.name) || topic.is_audit_log()
 }
 
 fn leader_in(image: &MetadataImage, partition: &TopicPartition) -> Option<BrokerId> {
@@ -79,6 +87,50 @@ impl Broker {
         };
         self.catch_up().await;
         claimed.chain(failed).collect()
+    }
+
+    /// Whether clients must not write to this topic, or delete its records.
+    pub(crate) fn is_audit_log(&self, topic: &str) -> bool {
+        is_protected(&self.metadata.image(), topic)
+    }
+
+    /// The controller chooses its configs, and adds replicas when the cluster grows.
+    pub async fn create_audit_topic(&self) -> Result<(), ApiError> {
+        if !self.is_intended_cluster().await {
+            return Err(ErrorCode::LeaderNotAvailable.into());
+        }
+        let brokers = self
+            .metadata
+            .image()
+            .staying_brokers()
+            .filter(|it| !it.fenced)
+            .count() as i16;
+        let topic = CreatableTopic::default()
+            .with_name(TopicName(AUDIT.into()))
+            .with_num_partitions(1)
+            .with_replication_factor(
+                self.config()
+                    .group
+                    .offsets_topic_replication_factor
+                    .min(brokers)
+                    .max(1),
+            )
+            .with_unknown_tagged_field(CREATION_TAG, Default::default());
+        let request = CreateTopicsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(TIMEOUT_MS);
+        let results = self.controller.create_topics(request).await?.topics;
+        self.catch_up().await;
+        let failed = results
+            .iter()
+            .find_map(|it| Some((ErrorCode::try_from_code(it.error_code)?, it)));
+        match failed {
+            None | Some((ErrorCode::TopicAlreadyExists, _)) => Ok(()),
+            Some((code, result)) => Err(ApiError::new(
+                code,
+                result.error_message.as_deref().unwrap_or_default(),
+            )),
+        }
     }
 
     /// See [`Links::claimant`](crate::links::Links::claimant).

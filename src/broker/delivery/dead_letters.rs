@@ -81,6 +81,9 @@ async fn send_some(
         complete_before(Offset::MAX);
         return Ok(());
     }
+    if broker.is_audit_log(name) {
+        return Err(format!("{name} is the audit log; choose another topic"));
+    }
     let rights = OwnerRights::of(broker, &config)?;
     rights.check_transfer(&source_topic, &config)?;
     let (partitions, topic) = prepare_topic(broker, name, &rights).await?;

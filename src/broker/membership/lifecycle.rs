@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 use uuid::Uuid;
 
-use crate::cluster_view::topics::is_internal;
+use crate::cluster_view::topics::is_internal_topic;
 use crate::{Broker, replication::directories, replication::reports};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
@@ -50,7 +50,7 @@ impl Broker {
     pub fn has_topics(&self) -> bool {
         let image = self.controller.image();
         let mut topics = image.topics().iter();
-        topics.any(|topic| !is_internal(&topic.name))
+        topics.any(|topic| !is_internal_topic(topic))
     }
 
     /// Whether clients may use this cluster. An empty single node may be a former member of another

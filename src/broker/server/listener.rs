@@ -394,7 +394,10 @@ async fn open(
         Closed::Refused(reason) if reason == tls::NO_TLS => {
             session.report_closing(Closing::OtherProtocol, reason)
         }
-        Closed::Refused(reason) => session.report_closing(Closing::TlsHandshake, reason),
+        Closed::Refused(reason) => {
+            session.audit_failed_login("TLS", None, reason);
+            session.report_closing(Closing::TlsHandshake, reason)
+        }
         _ => {}
     };
     let stream = tls::accept(tls, socket).await.inspect_err(report)?;
@@ -411,6 +414,7 @@ async fn open(
             .map_err(Closed::Refused)
             .inspect_err(report)?
     {
+        session.audit_login("TLS", &principal);
         session.authenticated_as(principal);
     }
     Ok(Stream::Tls(Box::new(stream)))

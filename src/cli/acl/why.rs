@@ -183,7 +183,7 @@ impl Why {
                 None => "no_authorizer",
                 Some(Rule::Acl(_)) => "acl",
                 Some(Rule::SuperUser(_)) => "super_user",
-                Some(Rule::NoneAllows) => "no_acl_allows",
+                Some(Rule::NoneAllows | Rule::AuditLog) => "no_acl_allows",
                 Some(Rule::NoAcl) => "no_acl",
             },
             acl,
@@ -210,6 +210,7 @@ impl Why {
                 format!("{group} is in super.users")
             }
             Rule::SuperUser(_) => format!("{name} is a super user (super.users)"),
+            Rule::AuditLog => "the audit log needs a rule with its whole name".into(),
             Rule::NoneAllows => "there are rules for it, but none allows this".into(),
             Rule::NoAcl if allowed => {
                 "there is no rule for it, and allow.everyone.if.no.acl.found is true".into()

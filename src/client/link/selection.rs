@@ -2,13 +2,15 @@
 
 use parking_lot::Mutex;
 
+use klamm_base::audit::topic::AUDIT;
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use klamm_base::metadata::links::Patterns;
 use klamm_base::pattern::{Alphabet, Matcher, Pattern};
 
 const MAX_PATTERNS: usize = 1000;
 /// Each cluster has its own.
-const INTERNAL: [&str; 5] = [
+const INTERNAL: [&str; 6] = [
+    AUDIT,
     CONSUMER_OFFSETS,
     SHARE_GROUP_STATE,
     TRANSACTION_STATE,

@@ -47,6 +47,7 @@ impl Controller {
     ) -> Option<&'a str> {
         let is_fixed = |topic: &TopicImage| {
             coordinator_topics::content(&topic.name).is_none()
+                && !topic.is_audit_log()
                 && *topic.name != *self.config.http.registry_topic
         };
         let has_more = |topic: &TopicImage| {

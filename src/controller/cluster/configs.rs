@@ -21,6 +21,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::config_levels::check_level;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
 use crate::partitions::elr::{clear_elrs, has_isr};
+use crate::topics::audit_topic;
 use crate::topics::coordinator_topics;
 use crate::topics::mirrors::check_no_mirror;
 use crate::{Controller, MIN_INSYNC_REPLICAS, overrides};
@@ -224,6 +225,7 @@ impl Controller {
         check_exists(draft, kind, name)?;
         check_level(draft, changes.iter().map(|it| &*it.name))?;
         if kind == ResourceType::Topic {
+            audit_topic::check_changes(draft, name, &changes, &self.config.audit)?;
             coordinator_topics::check_changes(name, &changes, &self.config.http)?;
             if changes.iter().any(|change| is_copied(&change.name)) {
                 check_no_mirror(draft, name)?;

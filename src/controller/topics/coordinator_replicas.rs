@@ -11,6 +11,7 @@
 
 use crate::partitions::elr::{clear_elrs, has_isr};
 use crate::{Controller, MIN_INSYNC_REPLICAS};
+use klamm_base::audit::topic::{AUDIT, is_taken};
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use klamm_base::metadata::{
     ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, Replicas, ResourceType,
@@ -134,6 +135,7 @@ impl Controller {
         [CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE]
             .into_iter()
             .chain(http.has_registry.then_some(&*http.registry_topic))
+            .chain((!is_taken(draft)).then_some(AUDIT))
             .filter_map(|name| Some(&**draft.topic(name)?))
             .collect()
     }

@@ -95,6 +95,7 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
         }
+        super::audit_topic::refuse(draft, name, ErrorCode::InvalidPartitions)?;
         coordinator_topics::check_new_partitions(name, &self.config.http)?;
         if additional > max_records {
             return Err(ApiError::too_many_records());

@@ -24,9 +24,11 @@ use crate::config_levels::check_level;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
 use crate::partitions::leader_and_isr::default_dir;
 use crate::partitions::manual_assignment::{check_manual_assignment, check_uncordoned};
+use crate::topics::audit_topic;
 use crate::{Controller, MIN_INSYNC_REPLICAS};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
+use klamm_base::audit;
 use klamm_base::config::describe::describe_topic;
 use klamm_base::config::replicas::{MinIsr, SAFE_REPLICAS};
 use klamm_base::config::{Overrides, alter};
@@ -107,7 +109,10 @@ impl Controller {
             .iter()
             .map(|c| (&*c.name, c.value.as_deref()))
             .collect();
-        let mut configs = alter::new_topic(&self.settings, &asked)?;
+        let of_audit_log = audit_topic::configs_of(draft, topic, &self.config.audit)?;
+        let is_audit_log = of_audit_log.is_some();
+        let mut configs =
+            of_audit_log.map_or_else(|| alter::new_topic(&self.settings, &asked), Ok)?;
         check_level(draft, configs.keys().map(String::as_str))?;
         coordinator_topics::complete(&topic.name.0, &mut configs, &self.config.http)?;
         let assignments = self.assign(draft, topic)?;
@@ -116,7 +121,12 @@ impl Controller {
             let key = configs.entry(MIN_INSYNC_REPLICAS.to_owned());
             key.or_insert_with(|| min_isr.to_owned());
         }
-        let topic_id = self.random.uuid();
+        let random = self.random.uuid();
+        let topic_id = if is_audit_log {
+            audit::topic::id_from(random)
+        } else {
+            random
+        };
         let name: Arc<str> = (*topic.name.0).into();
         records.push(MetadataRecord::Topic {
             topic_id,

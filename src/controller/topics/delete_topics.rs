@@ -207,6 +207,12 @@ impl Deletion<'_> {
     }
 
     fn delete(&mut self, name: Option<TopicName>, id: TopicId) {
+        let own_name = self.draft.topic_by_id(id).map_or("", |it| &it.name);
+        if let Err(error) =
+            super::audit_topic::refuse(self.draft, own_name, ErrorCode::InvalidTopicException)
+        {
+            return self.answer(name.as_ref(), id, Err(error));
+        }
         self.chosen.insert(id);
         self.records
             .push(MetadataRecord::RemoveTopic { topic_id: id });

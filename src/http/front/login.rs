@@ -16,7 +16,7 @@ use klamm_base::config::BrokerConfig;
 use klamm_base::metrics::http::Part;
 use klamm_base::time::Mono;
 use klamm_broker::Broker;
-use klamm_broker::api::http_login::Proof;
+use klamm_broker::api::http_login::{BASIC, Proof};
 use klamm_broker::api::session::{Origin, Session};
 use klamm_network::security::sasl::{Identity, Mechanism};
 use klamm_web::{Caller, Credentials, Error, Login, Node};
@@ -184,7 +184,9 @@ impl Passwords {
         let accounts = Accounts::of(&session.broker, user);
         let login = Login::Password(accounts.credentials.clone());
         if self.0.lock().get(&key).is_some_and(|it| it.is(&accounts)) {
-            return Ok((Identity::of(user), login));
+            let identity = Identity::of(user);
+            session.audit_login(BASIC, &identity.principal);
+            return Ok((identity, login));
         }
         let verified = session.verify(Proof::Password { user, password }).await;
         let identity = verified.map_err(Error::unauthorized)?;

@@ -1,5 +1,6 @@
 //! Decides whether a topic may be restored, and with which configs. Pure.
 
+use klamm_base::audit::topic::AUDIT;
 use klamm_base::config::{Overrides, TopicConfig};
 use klamm_base::coordinator_topics;
 use klamm_base::ids::{TimestampMs, TopicId};
@@ -41,6 +42,11 @@ pub(super) fn check_names(
                 "Topic {topic} has the state of the cluster. Only `klamm backup restore` restores it."
             )));
         }
+    }
+    if name == AUDIT {
+        return Err(refused(format!(
+            "The name {AUDIT} is reserved for the audit log. Restore the backup beside it, with --as NAME."
+        )));
     }
     if own_topics::is_own(name, registry_topic)
         && (name != source

@@ -14,11 +14,13 @@
 //! | `MISHAPS_LINKS=1` | only the seeds with a link among them |
 //! | `MISHAPS_BUCKETS=1` | only those with a bucket |
 //! | `MISHAPS_JOBS=1` | only those whose share group has order by key and delivery times |
+//! | `MISHAPS_AUDIT=1` | the seeds without a link get an [`audit`] log, and only kills and power failures |
 //! | `MISHAPS_ONLY=Wipe,PowerAll` | only these [mishaps](generator::Mishap) |
 //! | `MISHAPS_PLAN='{…}'` | this plan, as a failure prints it; with `MISHAPS` once for each seed |
 //! | `MISHAPS_BUG=DamageStays` | with this deliberate bug |
 //! | `MISHAPS_SET='key=value …'` | more configs for all nodes |
 
+mod audit;
 mod backup;
 mod bucket;
 mod clients;
@@ -78,8 +80,10 @@ fn seeds() {
     let only_links = is_set("MISHAPS_LINKS");
     let only_buckets = is_set("MISHAPS_BUCKETS");
     let only_jobs = is_set("MISHAPS_JOBS");
+    let with_audit = is_set("MISHAPS_AUDIT");
     let is_wanted = |seed: &u64| {
-        (!only_links || generator::link::is_linked(*seed))
+        (!with_audit || !generator::link::is_linked(*seed))
+            && (!only_links || generator::link::is_linked(*seed))
             && (!only_buckets || generator::has_bucket(*seed))
             && (!only_jobs || generator::plan(*seed, &allowed).has(plan::Workload::Jobs))
     };
@@ -90,6 +94,7 @@ fn seeds() {
         };
         Some(match written.clone() {
             Some(plan) => Plan { seed, ..plan },
+            None if with_audit => audit::plan(seed)?,
             None => generator::plan(seed, &allowed),
         })
     });
@@ -105,6 +110,12 @@ fn every_kind_of_mishap() {
     .concat();
     println!("seeds with every kind of mishap: {seeds:?}");
     assert_plans_pass(None, |n| Some(generator::plan(*seeds.get(n)?, Mishap::ALL)));
+}
+
+#[test]
+#[ignore = "takes a minute, so only .ci/run runs it"]
+fn every_applied_change_is_in_the_audit_log() {
+    assert_plans_pass(None, |n| (0..5).filter_map(audit::plan).nth(n));
 }
 
 /// Runs the plans that `nth` returns for 0, 1, 2, …, until it returns `None`.

@@ -198,6 +198,8 @@ pub enum Workload {
     LargeRequests,
     /// The source of a link compresses batches again, and leaves gaps, also at the end of a compacted partition.
     ForeignSource,
+    /// The nodes have an audit log. Only kills and power failures keep all its promises.
+    Audit,
 }
 
 impl Workload {

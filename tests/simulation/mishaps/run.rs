@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use tracing::info;
 
+use super::audit;
 use super::backup::inspect_bucket;
 use super::clients::client::Recorder;
 use super::cluster::Cluster;
@@ -14,12 +15,16 @@ use super::judge::link::judge_links;
 use super::network::Network;
 use super::pair::Pair;
 use super::patience::Patience;
+use super::plan::Workload;
 use super::plan::{Plan, Step};
 use super::restore_points;
 use super::site::Site;
 
 /// Returns the violations. `settings` apply to all nodes.
-pub async fn run(plan: Plan, settings: Vec<String>, patience: &Patience) -> Vec<String> {
+pub async fn run(plan: Plan, mut settings: Vec<String>, patience: &Patience) -> Vec<String> {
+    if plan.has(Workload::Audit) {
+        settings.extend(audit::SETTINGS.map(str::to_owned));
+    }
     let network = Network::install(&plan);
     let new_site = |plan, network| {
         let recorder = Rc::new(Recorder::new(patience));
@@ -55,6 +60,9 @@ async fn run_alone(site: &mut Site, steps: &[Step]) -> Result<(), String> {
     site.create().await.map_err(|it| format!("start: {it}"))?;
     take_steps(steps, async |step| site.take(step).await).await?;
     site.inspect(Topics::Ordinary).await?;
+    if site.cluster.plan.has(Workload::Audit) {
+        audit::inspect(&site.cluster).await?;
+    }
     if site.cluster.plan.has_bucket() {
         inspect_bucket(&site.cluster).await?;
         restore_points::inspect(&site.cluster).await?;

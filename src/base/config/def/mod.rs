@@ -18,6 +18,7 @@ use std::sync::OnceLock;
 use super::key::{Allowed, Key};
 use crate::nearest::nearest;
 
+pub mod audit;
 pub mod authorizer;
 pub mod balance;
 pub mod bucket;
@@ -69,6 +70,7 @@ pub static BROKER: Scope = Scope::new(
         &tls::TlsConfig::AREA,
         &sasl::SaslConfig::AREA,
         &authorizer::AuthorizerConfig::AREA,
+        &audit::AuditConfig::AREA,
         &quota::QuotaConfig::AREA,
         &cluster::ClusterConfig::AREA,
         &log::LogDefaults::AREA,

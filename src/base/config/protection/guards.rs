@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::broker::BrokerConfig;
 use crate::config::check::{HIDDEN, elements_of, without_url_secrets};
 use crate::config::def::BROKER;
+use crate::config::def::audit::AUDIT_ENABLE;
 use crate::config::def::sasl::{GROUPS_CLAIM, USER_PREFIX};
 use crate::config::def::tls::ClientAuth;
 use crate::config::key::Type;
@@ -48,6 +49,7 @@ impl Value {
 enum When {
     Always,
     Authorizer,
+    Audit,
     DelegationTokens,
     Tls,
     ClientCertificates,
@@ -87,6 +89,9 @@ const OAUTH: When = When::Mechanisms(&["oauthbearer"]);
 pub(super) const OF_NODE: &[Guard] = &[
     vital(AUTHORIZER, When::Always, |before, now| !before.is_empty() && now.is_empty()),
     vital(ALLOW_EVERYONE, When::Authorizer, |before, now| before == "false" && now == "true"),
+    vital(AUDIT_ENABLE, When::Always, |before, now| before == "true" && now != "true"),
+    guard("audit.required", When::Audit, |before, now| before == "true" && now != "true"),
+    guard("audit.access.topics", When::Audit, |before, now| has_more_elements(now, before)),
     guard("delegation.token.max.lifetime.ms", When::DelegationTokens, is_larger),
     guard("delegation.token.expiry.time.ms", When::DelegationTokens, is_larger),
 ];
@@ -185,6 +190,10 @@ pub(super) fn has_authorizer(node: &Values) -> bool {
     node.get(AUTHORIZER).is_some_and(|it| !it.text.is_empty())
 }
 
+pub(super) fn has_audit_log(node: &Values) -> bool {
+    node.get(AUDIT_ENABLE).is_some_and(|it| it.text == "true")
+}
+
 pub(super) fn has_groups(listener: &Values) -> bool {
     let claim = listener.get(&format!("oauthbearer.{GROUPS_CLAIM}"));
     claim.is_some_and(|it| !it.text.is_empty())
@@ -193,6 +202,7 @@ pub(super) fn has_groups(listener: &Values) -> bool {
 pub(super) fn of_node(settings: &Settings, config: &BrokerConfig) -> Values {
     let applies = |guard: &&Guard| match guard.when {
         When::Authorizer => config.authorizer.is_enabled(),
+        When::Audit => config.audit.is_enabled,
         When::DelegationTokens => config.sasl.delegation_token_secret_key.is_some(),
         _ => true,
     };
@@ -216,7 +226,7 @@ pub(super) fn of_listener(settings: &Settings, name: &str, security: &ListenerSe
             let mut enabled = sasl.sasl_enabled_mechanisms.iter();
             protocol.has_sasl() && enabled.any(|it| Some(&*it.to_ascii_lowercase()) == mechanism)
         }
-        When::Always | When::Authorizer | When::DelegationTokens => true,
+        When::Always | When::Authorizer | When::Audit | When::DelegationTokens => true,
     };
     let value = |key: &'static str, mechanism: Option<&str>| {
         let declared = BROKER.find(key).expect("guards have declared keys");

@@ -177,6 +177,11 @@ impl Protection {
             || listeners.any(|it| it.protocol() != Protocol::Plaintext)
     }
 
+    /// Whether a later start, or another node, could lose something against it.
+    pub fn is_worth_keeping(&self) -> bool {
+        self.is_secured() || guards::has_audit_log(&self.node)
+    }
+
     /// The configs that give the users of a node with an authorizer the rights that they have on this one.
     pub fn rights(&self) -> [(&'static str, String); 2] {
         let allows_everyone = self.node.get(ALLOW_EVERYONE).map_or("true", |it| &it.text);

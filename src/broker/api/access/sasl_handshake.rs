@@ -27,7 +27,13 @@ pub fn handle(cx: &Context, request: SaslHandshakeRequest) -> Reply<SaslHandshak
         }
         let session = session.clone();
         return Reply::alone(async move {
-            refuse(&session, "SaslHandshake during an authentication").await;
+            refuse(
+                &session,
+                "SASL",
+                None,
+                "SaslHandshake during an authentication",
+            )
+            .await;
             response
         });
     }
@@ -43,6 +49,8 @@ pub fn handle(cx: &Context, request: SaslHandshakeRequest) -> Reply<SaslHandshak
             Reply::alone(async move {
                 refuse(
                     &session,
+                    "SASL",
+                    None,
                     "the client wants a mechanism that is not in sasl.enabled.mechanisms",
                 )
                 .await;

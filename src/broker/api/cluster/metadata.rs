@@ -31,14 +31,16 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 
 use crate::Broker;
+use crate::api::audit::CREATED_AUTOMATICALLY;
 use crate::api::deduplicate::deduplicate;
 use crate::api::isolated::{ASK_ANOTHER_NODE, Steering};
 use crate::api::partition_view::{PartitionView, ids};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::cluster_view::topics::is_internal;
+use crate::cluster_view::topics::{is_internal, is_internal_topic};
 use crate::doctor::causes::records::unknown_topic;
 use klamm_base::ErrorCode;
+use klamm_base::audit::Resource;
 use klamm_base::ids::{NO_LEADER, TopicId};
 use klamm_base::metadata::access::AclOperation::{Create, Describe};
 use klamm_base::metadata::access::AclResourceType::Topic;
@@ -103,15 +105,32 @@ pub fn handle(cx: &Context, request: MetadataRequest) -> Reply<MetadataResponse>
     }
     let session = cx.session.clone();
     Reply::alone(async move {
-        let controller = session.controller();
-        failed.extend(
-            session
-                .broker
-                .create_missing_topics(&controller, missing)
-                .await,
-        );
+        failed.extend(create_missing(&session, missing).await);
         answer.build(&session, &failed)
     })
+}
+
+/// Returns the topics that could not be created.
+async fn create_missing(session: &Session, names: Vec<Arc<str>>) -> Vec<(Arc<str>, ErrorCode)> {
+    let resources = || {
+        names
+            .iter()
+            .map(|name| Resource::new("topic", name))
+            .collect()
+    };
+    let Ok(mut change) = session.begin_change(CREATED_AUTOMATICALLY, resources).await else {
+        return names
+            .into_iter()
+            .map(|name| (name, ErrorCode::PolicyViolation))
+            .collect();
+    };
+    let failed = session
+        .broker
+        .create_missing_topics(&session.controller(), names)
+        .await;
+    change.set_errors(failed.iter().map(|(name, code)| (&**name, code.code())));
+    change.finish();
+    failed
 }
 
 /// `MetadataRequest.getErrorResponse` for INVALID_REQUEST.
@@ -340,7 +359,7 @@ impl Answer {
                 topic.name.to_string(),
             ))))
             .with_partitions(partitions.collect())
-            .with_is_internal(self.version >= 1 && is_internal(&topic.name));
+            .with_is_internal(self.version >= 1 && is_internal_topic(topic));
         if self.version >= 10 {
             response.topic_id = topic.id;
         }

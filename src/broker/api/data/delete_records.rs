@@ -222,7 +222,9 @@ fn find(cx: &Context, topic: DeleteRecordsTopic) -> Vec<Asked> {
     let partitions = topic.partitions.into_iter().map(|asked| {
         let find = |()| replicas.partition_or_error(&topic.name, asked.partition_index);
         let found = match allowed.and_then(find) {
-            Ok(_) if is_internal(&topic.name) => Err(ErrorCode::InvalidTopicException),
+            Ok(_) if is_internal(&topic.name) || cx.broker().is_audit_log(&topic.name) => {
+                Err(ErrorCode::InvalidTopicException)
+            }
             found => found,
         };
         (asked, found)

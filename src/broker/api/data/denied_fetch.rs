@@ -6,7 +6,6 @@
 use crate::api::session::Session;
 use klamm_base::ErrorCode;
 use klamm_base::metadata::access::AclOperation::Read;
-use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_replica::fetch::PartitionFetch;
 use klamm_replica::fetch_session::{FetchPartition, FetchPlan, FetchTopic};
 
@@ -17,7 +16,7 @@ pub struct DeniedFetch(Vec<(usize, FetchPartition)>);
 impl DeniedFetch {
     /// Takes the denied partitions out of the plan.
     pub fn take(session: &Session, plan: &mut FetchPlan) -> Self {
-        if !session.is_limited() {
+        if !session.is_watched() {
             return Self::default();
         }
 
@@ -75,14 +74,14 @@ impl DeniedFetch {
 }
 
 pub fn may_read(session: &Session, topic: &FetchTopic) -> bool {
-    if !session.is_limited() {
+    if !session.is_watched() {
         return true;
     }
     let image = session.broker.metadata.image();
     // The response reports unknown ids.
     let by_id = || image.topic_by_id(topic.id).map(|found| &*found.name);
     let name = topic.name.as_deref().or_else(by_id);
-    name.is_none_or(|name| session.may(Read, Topic, name))
+    name.is_none_or(|name| session.may_use(Read, name))
 }
 
 #[cfg(test)]

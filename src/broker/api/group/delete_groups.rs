@@ -17,14 +17,20 @@ use klamm_protocol::supplement::DeleteGroupsResponse;
 
 pub fn handle(cx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsResponse> {
     let groups = deduplicate(request.groups_names, Clone::clone);
-    let (groups, denied) = cx.session.split(Delete, Group, groups, |group| group);
+    let (groups, denied, code) = match cx.session.check_recorded() {
+        Err(code) => (Vec::new(), groups, code),
+        Ok(()) => {
+            let (groups, denied) = cx.session.split(Delete, Group, groups, |group| group);
+            (groups, denied, ErrorCode::GroupAuthorizationFailed)
+        }
+    };
     let groups = groups.into_iter().map(|group| group.0).collect();
     let by = cx.session.actor();
     let answer = cx.broker().groups.delete_groups(groups, &by);
-    let denied = denied.into_iter().map(|group| {
+    let denied = denied.into_iter().map(move |group| {
         DeletableGroupResult::default()
             .with_group_id(group)
-            .with_error_code(ErrorCode::GroupAuthorizationFailed.code())
+            .with_error_code(code.code())
     });
     let broker = cx.broker().clone();
     Reply::later(async move {

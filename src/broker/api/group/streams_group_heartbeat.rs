@@ -8,13 +8,16 @@ use std::sync::Arc;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
+use crate::api::audit::{CREATED_AUTOMATICALLY, UNRECORDED};
 use crate::api::feature::require_feature;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::api::topic::create_topics;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
+use klamm_base::audit::Resource;
 use klamm_base::metadata::STREAMS_VERSION;
+use klamm_base::metadata::access::AclOperation::Create;
 use klamm_base::metadata::access::AclOperation::{Describe, Read};
 use klamm_base::metadata::access::AclResourceType::{Group, Topic};
 use klamm_coordinator::group::client::Client;
@@ -110,6 +113,17 @@ async fn create(
         .with_timeout_ms(CREATION_TIMEOUT_MS);
     (header.api.key, header.api.version) =
         (CreateTopicsRequest::KEY, CreateTopicsRequest::VERSIONS.max);
+    let may_create =
+        |name: &&str| session.may_on_cluster(Create) || session.may_quietly(Create, Topic, name);
+    let permitted = request
+        .topics
+        .iter()
+        .map(|it| it.name.as_str())
+        .filter(may_create);
+    let resources = || permitted.map(|name| Resource::new("topic", name)).collect();
+    let Ok(mut change) = session.begin_change(CREATED_AUTOMATICALLY, resources).await else {
+        return Some(UNRECORDED.into());
+    };
     let response = match create_topics::handle(
         &Context {
             session,
@@ -123,6 +137,13 @@ async fn create(
         }
         Reply::Postponed(_) | Reply::Silent | Reply::Close(_) => return None,
     };
+    change.set_errors(
+        response
+            .topics
+            .iter()
+            .map(|it| (it.name.as_str(), it.error_code)),
+    );
+    change.finish();
     response.topics.iter().find_map(|topic| {
         let code = ErrorCode::try_from_code(topic.error_code)
             .filter(|it| *it != ErrorCode::TopicAlreadyExists)?;

@@ -112,7 +112,9 @@ impl Answer {
         let broker = &self.session.broker;
         let image = broker.metadata.image();
         let topic = image.topic_by_id(id.0).ok_or(ErrorCode::UnknownTopicId)?;
-        self.session.check(Read, Topic, &topic.name)?;
+        if !self.session.may_use(Read, &topic.name) {
+            return Err(ErrorCode::TopicAuthorizationFailed.into());
+        }
         if let Some(denial) = &self.denial {
             return Err(denial.clone());
         }

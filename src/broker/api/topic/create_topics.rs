@@ -18,6 +18,7 @@ use crate::api::session::Context;
 use crate::api::throttle::mutations;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
+use klamm_base::audit::topic::CREATION_TAG;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::{Create, DescribeConfigs};
 use klamm_base::metadata::access::AclResourceType::Topic;
@@ -27,6 +28,9 @@ use klamm_base::time::millis;
 const LISTED_NODES_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn handle(cx: &Context, mut request: CreateTopicsRequest) -> Reply<CreateTopicsResponse> {
+    for topic in &mut request.topics {
+        topic.unknown_tagged_fields.remove(&CREATION_TAG);
+    }
     let mut denied = Vec::new();
     if !cx.session.may_on_cluster(Create) {
         let topics = std::mem::take(&mut request.topics);

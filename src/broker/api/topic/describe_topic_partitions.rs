@@ -21,7 +21,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::partition_view::{PartitionView, ids as ids_of};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
-use crate::cluster_view::topics::is_internal;
+use crate::cluster_view::topics::{is_internal, is_internal_topic};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{self, NO_LEADER};
 use klamm_base::metadata::access::AclOperation::Describe;
@@ -141,7 +141,7 @@ impl<'a> Page<'a> {
             DescribeTopicPartitionsResponseTopic::default()
                 .with_name(Some(topic_name(&topic.name)))
                 .with_topic_id(topic.id)
-                .with_is_internal(is_internal(&topic.name))
+                .with_is_internal(is_internal_topic(topic))
                 .with_partitions(partitions)
                 .with_topic_authorized_operations(self.session.operations_on(Topic, &topic.name)),
         );

@@ -118,7 +118,11 @@ fn answer(
     };
     // Only coordinators add internal topics.
     let topics: BTreeSet<&str> = partitions.iter().map(|it| &*it.topic).collect();
-    let is_denied = |topic: &&str| is_internal(topic) || !session.may(Write, Topic, topic);
+    let is_denied = |topic: &&str| {
+        is_internal(topic)
+            || session.broker.is_audit_log(topic)
+            || !session.may(Write, Topic, topic)
+    };
     let denied: BTreeSet<&str> = match is_client {
         true => topics.into_iter().filter(is_denied).collect(),
         false => BTreeSet::new(),

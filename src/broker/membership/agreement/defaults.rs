@@ -30,15 +30,15 @@ pub(super) fn unpublished(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId>
 /// Never returns. An open node that has always been alone publishes nothing.
 pub(super) async fn publish(broker: &Broker) {
     let mut values = broker.effective.settings().shared_values();
-    let is_secured = broker.protection().is_secured();
-    if is_secured {
+    let is_protected = broker.protection().is_worth_keeping();
+    if is_protected {
         values.insert(PUBLISHED_AS.into(), broker.protection().to_text());
     }
     let is_due = |image: &MetadataImage| match image.defaults_of(broker.id) {
         _ if image.klamm_version() < 1 || image.broker(broker.id).is_none() => false,
         Some((_, published)) => published.values != values,
         None if values.contains_key(CORDONED_LOG_DIRS) => true,
-        None => is_secured || image.brokers().len() > 1 || !image.defaults().is_empty(),
+        None => is_protected || image.brokers().len() > 1 || !image.defaults().is_empty(),
     };
     // The registration of this process. A later one belongs to a process that has replaced it.
     let epoch = broker.metadata.image().broker(broker.id).map(|it| it.epoch);

@@ -19,6 +19,7 @@ use uuid::Uuid;
 use self::entry::applies;
 pub use self::entry::is_network;
 pub use self::requester::Requester;
+use klamm_base::audit::topic::AUDIT;
 use klamm_base::config::def::authorizer::AuthorizerConfig;
 use klamm_base::metadata::access::{
     Acl, AclIndex, AclOperation, AclPermission, AclResourceType, PatternType,
@@ -29,6 +30,8 @@ pub struct Authorizer {
     super_users: Vec<Arc<str>>,
     allow_without_acl: bool,
     acls: AclIndex,
+    /// Set if the topic `__audit` is not the audit log, but a topic of a user.
+    pub is_audit_name_taken: bool,
 }
 
 /// A decision, with the reason.
@@ -49,6 +52,8 @@ pub enum Rule<'a> {
     NoneAllows,
     /// No ACL exists for the resource, so `allow.everyone.if.no.acl.found` decides.
     NoAcl,
+    /// Only an ACL with its whole name allows reading the audit log.
+    AuditLog,
 }
 
 impl fmt::Display for Rule<'_> {
@@ -57,6 +62,7 @@ impl fmt::Display for Rule<'_> {
             Self::SuperUser(_) => f.write_str("super.users"),
             Self::Acl(acl) => write!(f, "ACL: {acl}"),
             Self::NoneAllows => f.write_str("no ACL of the resource allows it"),
+            Self::AuditLog => f.write_str("no ACL with the whole name of the audit log allows it"),
             Self::NoAcl => f.write_str("no ACL for the resource"),
         }
     }
@@ -76,6 +82,7 @@ impl Authorizer {
             super_users: config.super_users().map(Arc::from).collect(),
             allow_without_acl: config.allow_everyone_if_no_acl_found,
             acls,
+            is_audit_name_taken: false,
         }
     }
 
@@ -102,17 +109,23 @@ impl Authorizer {
         }
         let host = host.to_canonical();
         let (mut has_acls, mut allowed_by) = (false, None);
+        let reads_audit_log = (operation, kind) == (AclOperation::Read, AclResourceType::Topic)
+            && name == AUDIT
+            && !self.is_audit_name_taken;
         for resource in self.acls.including(kind, name) {
             has_acls = true;
             for acl in self.applying(resource, who, host, operation) {
                 match acl.permission {
                     AclPermission::Deny => return verdict(false, Rule::Acl(acl)),
+                    AclPermission::Allow
+                        if reads_audit_log && resource != (kind, PatternType::Literal, AUDIT) => {}
                     AclPermission::Allow => allowed_by = allowed_by.or(Some(acl)),
                 }
             }
         }
         match allowed_by {
             Some(acl) => verdict(true, Rule::Acl(acl)),
+            None if reads_audit_log => verdict(false, Rule::AuditLog),
             None if has_acls => verdict(false, Rule::NoneAllows),
             None => verdict(self.allow_without_acl, Rule::NoAcl),
         }

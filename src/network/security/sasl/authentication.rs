@@ -23,7 +23,7 @@ use super::mechanism::Mechanism;
 use super::plain::PlainMessage;
 use super::scram::{Challenge, ClientFirst};
 use super::{delegation, jwt};
-use crate::security::groups;
+use crate::security::{Principal, groups};
 use klamm_base::config::BrokerConfig;
 use klamm_base::config::def::sasl::{GROUPS_CLAIM, SaslConfig, jaas};
 use klamm_base::metadata::MetadataImage;
@@ -91,6 +91,28 @@ impl Authentication {
             }
             Exchange::TokenRejected => Err(Failure::Told(INVALID_TOKEN.into())),
         }
+    }
+
+    /// The user as whom the next message tries to log in, if it has a password.
+    pub fn named_user(exchange: &Exchange, message: &[u8], at: &Surroundings) -> Option<Principal> {
+        match exchange {
+            Exchange::New(Mechanism::Plain) => {
+                Self::existing_user(PlainMessage::parse(message).ok()?.user, at)
+            }
+            Exchange::Scram(challenge) if !challenge.first.is_token => {
+                Self::existing_user(&challenge.first.user, at)
+            }
+            _ => None,
+        }
+    }
+
+    pub fn existing_user(user: &str, at: &Surroundings) -> Option<Principal> {
+        let has_scram = |hash| at.image.access().credential(user, hash).is_some();
+        let entries = at.rules(Mechanism::Plain).sasl_jaas_config.as_ref();
+        let exists = has_scram(ScramMechanism::Sha256)
+            || has_scram(ScramMechanism::Sha512)
+            || entries.is_some_and(|it| jaas::password_of(it.reveal(), user).is_some());
+        exists.then(|| Principal::user(user))
     }
 
     /// Records a failed login. Returns how long its response must wait.

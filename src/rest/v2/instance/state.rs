@@ -17,7 +17,7 @@ use crate::v2::common::{kafka_error, try_again};
 use crate::v2::records::reader::Reader;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
-use klamm_broker::cluster_view::topics::is_internal;
+use klamm_broker::cluster_view::topics::is_internal_topic;
 use klamm_client::Client;
 use klamm_client::group::offsets::Membership;
 use klamm_network::connection::ClientError;
@@ -144,11 +144,14 @@ impl Instance {
         let session = &self.creator.session;
         let is_chosen = |name: &&str| {
             pattern.is_match(name.as_bytes())
-                && !is_internal(name)
                 && session.may_quietly(AclOperation::Read, AclResourceType::Topic, name)
         };
         let image = session.broker.metadata.image();
-        let names = image.topics().iter().map(|topic| &*topic.name);
+        let of_users = image
+            .topics()
+            .iter()
+            .filter(|topic| !is_internal_topic(topic));
+        let names = of_users.map(|topic| &*topic.name);
         names.filter(is_chosen).map(str::to_owned).collect()
     }
 

@@ -171,6 +171,7 @@ impl Clients {
             Workload::Compaction => {}
             // Other clients do this.
             Workload::FollowerReads
+            | Workload::Audit
             | Workload::Bursts
             | Workload::LongTransactions
             | Workload::LargeRequests

@@ -40,6 +40,7 @@ use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::doctor::causes::records::{expired, ignored_times, is_expired};
 use klamm_base::ErrorCode;
+use klamm_base::audit::topic::AUDIT;
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::access::AclOperation::Write;
@@ -264,7 +265,7 @@ impl Produce {
             None if by_id => None,
             None => Some(&**topic.name),
         };
-        let is_denied = name.is_some_and(|name| !cx.session.may(Write, Topic, name));
+        let is_denied = name.is_some_and(|name| !cx.session.may_use(Write, name));
         let mut response = TopicProduceResponse {
             name: (!by_id).then(|| match &hosted {
                 Some(hosted) => hosted.name().clone(),
@@ -507,11 +508,22 @@ fn destination<'a>(
     if cx.session.sent_away.must_leave(cx.broker()) {
         return Err(Refusal::of(ErrorCode::NotLeaderOrFollower));
     }
-    if topic.is_internal() && cx.client_id() != ADMIN_CLIENT_ID {
+    if topic.is_internal() && !may_write_to_internal(cx, topic.name()) {
         return Err(Refusal::new(
             ErrorCode::InvalidTopicException,
             "this topic is the cluster's own, which clients cannot write to",
         ));
     }
     Ok((topic, partition))
+}
+
+fn may_write_to_internal(cx: &Context, topic: &str) -> bool {
+    if topic != AUDIT {
+        return cx.client_id() == ADMIN_CLIENT_ID;
+    }
+    if !cx.session.is_member() {
+        cx.session
+            .audit_denial(Write, Topic, topic, &"only nodes write to the audit log");
+    }
+    cx.session.is_member()
 }

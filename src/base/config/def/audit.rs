@@ -1,0 +1,49 @@
+//! The audit log.
+
+use super::keys;
+
+pub const AUDIT_ENABLE: &str = "audit.enable";
+pub const AUDIT_RETENTION: &str = "audit.retention.ms";
+
+keys! {
+    /// The [audit log](audit.md). All its configs need a restart, so that no client can turn it off.
+    pub struct AuditConfig "Audit log" {
+        /// Record logins, changes and denials in the topic `__audit`.
+        "audit.enable" = "false" => is_enabled: bool
+
+        /// Topics whose reads and writes are recorded, too: names, prefixes that end in `*`, or `*`.
+        "audit.access.topics" = "" => access_topics: Vec<String> { form("names and prefixes such as salaries,hr-*", check_topics) }
+
+        /// How long `__audit` keeps its records. If the nodes differ, the longest time applies.
+        "audit.retention.ms" = "7776000000" => retention_ms: i64 { millis, at_least(3_600_000) }
+
+        /// Disk space that each node reserves for records that are not in `__audit` yet.
+        "audit.buffer.bytes" = "67108864" => buffer_bytes: i64 { bytes, at_least(1_048_576) }
+
+        /// Refuse a change that cannot be recorded. Logins, producers and consumers are never refused.
+        "audit.required" = "false" => is_required: bool
+    }
+}
+
+impl AuditConfig {
+    pub fn records_access_to(&self, topic: &str) -> bool {
+        self.access_topics
+            .iter()
+            .any(|it| match it.strip_suffix('*') {
+                Some(prefix) => topic.starts_with(prefix),
+                None => it == topic,
+            })
+    }
+}
+
+/// A pattern that matches no topic would record nothing, and say nothing.
+fn check_topics(plain: &str) -> Result<(), String> {
+    let is_legal = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let is_wrong = |it: &&str| !it.strip_suffix('*').unwrap_or(it).chars().all(is_legal);
+    match plain.split(',').find(is_wrong) {
+        Some(wrong) => Err(format!(
+            "`{wrong}` is neither the name of a topic, nor a prefix that ends in *"
+        )),
+        None => Ok(()),
+    }
+}

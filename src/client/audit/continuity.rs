@@ -1,0 +1,260 @@
+//! Finds repeated and missing records by their ids. Pure.
+
+use std::collections::BTreeMap;
+
+use uuid::Uuid;
+
+use super::line::{Id, Line};
+use crate::times::shown;
+use klamm_base::audit::{Class, LastStop, operations};
+use klamm_base::ids::{BrokerId, TimestampMs};
+use klamm_base::words::plural;
+
+#[derive(Default)]
+pub struct Continuity {
+    /// Whether earlier records were not read, or have expired.
+    pub(super) begins_late: bool,
+    /// The processes of each node, in the order of their first records.
+    nodes: BTreeMap<BrokerId, Vec<Process>>,
+    reported: Vec<String>,
+}
+
+struct Process {
+    incarnation: Uuid,
+    /// Ranges without a hole, by their first sequence number: the last one, and the times of both.
+    ranges: BTreeMap<u64, (u64, TimestampMs, TimestampMs)>,
+    /// Set by the record of its start.
+    last_stop: Option<Option<LastStop>>,
+}
+
+impl Process {
+    /// `false` if the record is a repetition.
+    fn add(&mut self, sequence: u64, time: TimestampMs) -> bool {
+        match self.ranges.range_mut(..=sequence).next_back() {
+            Some((_, (last, ..))) if sequence <= *last => return false,
+            Some((_, (last, _, until))) if sequence == *last + 1 => {
+                (*last, *until) = (sequence, time)
+            }
+            _ => drop(self.ranges.insert(sequence, (sequence, time, time))),
+        }
+        true
+    }
+
+    fn first_time(&self) -> TimestampMs {
+        self.ranges.values().next().map_or(0, |(_, from, _)| *from)
+    }
+
+    /// The sequence number and the time of its last record.
+    fn end(&self) -> (u64, TimestampMs) {
+        self.ranges
+            .values()
+            .next_back()
+            .map_or((0, 0), |(last, _, until)| (*last, *until))
+    }
+}
+
+fn records(count: u64) -> String {
+    plural(count as i64, "record")
+}
+
+impl Continuity {
+    /// `false` if the record is a repetition.
+    pub(super) fn add(&mut self, id: Id, line: &Line) -> bool {
+        let Id {
+            node,
+            incarnation,
+            sequence,
+        } = id;
+        let processes = self.nodes.entry(node).or_default();
+        let process = match processes
+            .iter()
+            .rposition(|it| it.incarnation == incarnation)
+        {
+            Some(index) => &mut processes[index],
+            None => processes.push_mut(Process {
+                incarnation,
+                ranges: BTreeMap::new(),
+                last_stop: None,
+            }),
+        };
+        if !process.add(sequence, line.time) {
+            return false;
+        }
+        let time = || shown(line.time);
+        match &*line.api.operation {
+            _ if !line.is(Class::Node) => {}
+            operations::START => {
+                process.last_stop = Some(line.unmapped.last_stop);
+                if !line.unmapped.is_enabled {
+                    self.reported.push(format!(
+                        "Node {node} started without its audit log at {}.",
+                        time()
+                    ));
+                }
+            }
+            operations::DROP => self.reported.push(format!(
+                "Node {node} dropped {} between {} and {}.",
+                records(line.count.unwrap_or(0)),
+                shown(line.start_time),
+                time()
+            )),
+            _ => {}
+        }
+        true
+    }
+
+    pub(super) fn add_unreadable(&mut self, offset: i64) {
+        self.reported.push(format!(
+            "The record at offset {offset} is not a record of the audit log."
+        ));
+    }
+
+    /// Each node with the times of its first and its last record.
+    pub fn periods(&self) -> impl Iterator<Item = (BrokerId, TimestampMs, TimestampMs)> {
+        self.nodes
+            .iter()
+            .map(|(node, all)| (*node, all[0].first_time(), all[all.len() - 1].end().1))
+    }
+
+    /// A sentence for each loss that the records show.
+    pub fn gaps(&self) -> Vec<String> {
+        let mut gaps = self.reported.clone();
+        for (node, processes) in &self.nodes {
+            for (index, process) in processes.iter().enumerate() {
+                let is_cut_off = index == 0 && self.begins_late;
+                let mut previous = None;
+                for (first, (last, from, until)) in &process.ranges {
+                    let (expected, after) =
+                        previous.unwrap_or((if is_cut_off { *first } else { 1 }, None));
+                    if *first > expected {
+                        let after = after.map_or("its start".into(), shown);
+                        gaps.push(format!(
+                            "The log lacks {} of node {node} between {after} and {}.",
+                            records(first - expected),
+                            shown(*from)
+                        ));
+                    }
+                    previous = Some((last + 1, Some(*until)));
+                }
+                gaps.extend(gaps_before(*node, process, &processes[..index], is_cut_off));
+            }
+        }
+        gaps
+    }
+}
+
+/// Compares what a process has found on its disk with the records of its predecessors.
+fn gaps_before(
+    node: BrokerId,
+    process: &Process,
+    earlier: &[Process],
+    is_cut_off: bool,
+) -> Vec<String> {
+    let (mut gaps, started) = (Vec::new(), shown(process.first_time()));
+    match (process.last_stop, earlier.last()) {
+        (None, _) | (Some(None), None) => {}
+        (Some(None), Some(previous)) => gaps.push(format!(
+            "Node {node} has no records between {} and {started}: its disk is new, or its audit log was off.",
+            shown(previous.end().1)
+        )),
+        (Some(Some(stop)), previous) => {
+            let known = earlier.iter().rfind(|it| it.incarnation == stop.incarnation);
+            let seen = known.map_or(0, |it| it.end().0);
+            if seen < stop.sequence && !is_cut_off {
+                gaps.push(format!("The log lacks {} of node {node} before its start at {started}.", records(stop.sequence - seen)));
+            }
+            let is_outdated = seen > stop.sequence || known.is_some() && previous.is_some_and(|it| it.incarnation != stop.incarnation);
+            if !stop.is_clean || is_outdated {
+                gaps.push(format!(
+                    "Node {node} did not stop cleanly before its start at {started}, so its last records and counts can be missing."
+                ));
+            }
+        }
+    }
+    gaps
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Each record is its process and its sequence number. The first record of a process is its start, with `last_stop`.
+    fn read(begins_late: bool, records: &[(u128, u64)], last_stop: Value) -> (usize, Vec<String>) {
+        let mut continuity = Continuity {
+            begins_late,
+            ..Continuity::default()
+        };
+        let new = records.iter().filter(|(process, sequence)| {
+            let line: Line = serde_json::from_value(json!({
+                "metadata": {"uid": format!("1.{process:032x}.{sequence}"), "event_code": "node"},
+                "api": {"operation": if *sequence == 1 { "Start" } else { "Other" }},
+                "unmapped": {"audit.enable": true, "last_stop": if *process == 2 { &last_stop } else { &Value::Null }},
+            }))
+            .unwrap();
+            continuity.add(line.id().unwrap(), &line)
+        });
+        (new.count(), continuity.gaps())
+    }
+
+    fn stop(sequence: u64, is_clean: bool) -> Value {
+        json!(LastStop {
+            incarnation: Uuid::from_u128(1),
+            sequence,
+            is_clean
+        })
+    }
+
+    #[test]
+    fn repeated_and_late_records_are_no_gap() {
+        let records = [
+            (1, 1),
+            (1, 2),
+            (1, 4),
+            (1, 2),
+            (1, 3),
+            (1, 4),
+            (2, 1),
+            (1, 5),
+        ];
+        assert_eq!(read(false, &records, stop(5, true)), (6, vec![]));
+        assert_eq!(
+            read(true, &[(1, 4), (1, 5), (2, 1)], stop(5, true)),
+            (3, vec![])
+        );
+        assert_eq!(read(true, &[(2, 1)], stop(5, true)), (1, vec![]));
+    }
+
+    #[test]
+    fn every_loss_is_one_gap() {
+        for (records, last_stop, gap) in [
+            (
+                &[(1, 1), (1, 4)][..],
+                json!(null),
+                "lacks 2 records of node 1 between",
+            ),
+            (
+                &[(1, 3)],
+                json!(null),
+                "lacks 2 records of node 1 between its start",
+            ),
+            (
+                &[(1, 1), (2, 1)],
+                stop(2, true),
+                "lacks 1 record of node 1 before its start",
+            ),
+            (&[(2, 1)], stop(2, true), "lacks 2 records"),
+            (&[(1, 1), (2, 1)], stop(1, false), "did not stop cleanly"),
+            (&[(1, 1), (3, 1)], json!(null), "its disk is new"),
+            (
+                &[(1, 1), (1, 2), (2, 1)],
+                stop(1, true),
+                "did not stop cleanly",
+            ),
+        ] {
+            let (_, gaps) = read(false, records, last_stop);
+            assert!(gaps.len() == 1 && gaps[0].contains(gap), "{gap}: {gaps:?}");
+        }
+    }
+}

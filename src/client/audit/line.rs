@@ -1,0 +1,169 @@
+//! A record of the audit log as `klamm audit` reads, selects and shows it. Pure.
+
+use std::fmt::{self, Display};
+
+use serde::Deserialize;
+use uuid::Uuid;
+
+use crate::times;
+use klamm_base::audit::{Class, LastStop};
+use klamm_base::ids::{BrokerId, TimestampMs};
+use klamm_base::metadata::access::principals::as_typed;
+use klamm_base::visible::escaped;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Line {
+    pub time: TimestampMs,
+    pub count: Option<u64>,
+    pub start_time: TimestampMs,
+    status_id: u8,
+    status_detail: String,
+    auth_protocol: String,
+    metadata: Metadata,
+    actor: Actor,
+    src_endpoint: Endpoint,
+    pub api: Api,
+    resources: Vec<Resource>,
+    pub unmapped: Facts,
+}
+
+macro_rules! parts {
+    ($($name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty),* })*) => {$(
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
+        pub(super) struct $name { $($(#[$attribute])* pub $field: $type),* }
+    )*};
+}
+
+parts! {
+    Metadata { uid: String, event_code: String }
+    Actor { user: User }
+    User { name: String }
+    Endpoint { ip: String }
+    Api { operation: String }
+    Resource { #[serde(rename = "type")] kind: String, name: String, data: Details }
+    Details { change: String, rule: String, error: String }
+    Facts { #[serde(rename = "audit.enable")] is_enabled: bool, last_stop: Option<LastStop> }
+}
+
+/// The parts of `metadata.uid`.
+#[derive(Clone, Copy)]
+pub(super) struct Id {
+    pub node: BrokerId,
+    pub incarnation: Uuid,
+    pub sequence: u64,
+}
+
+#[derive(Default)]
+pub struct Filter {
+    pub since: Option<TimestampMs>,
+    /// With its type.
+    pub principal: Option<String>,
+    pub topic: Option<String>,
+    /// Only denials and failed logins.
+    pub is_denied: bool,
+}
+
+const REQUESTED: u8 = 0;
+const FAILED: u8 = 2;
+
+impl Line {
+    pub fn id(&self) -> Option<Id> {
+        let mut parts = self.metadata.uid.split('.');
+        Some(Id {
+            node: parts.next()?.parse().ok()?,
+            incarnation: parts.next()?.parse().ok()?,
+            sequence: parts.next()?.parse().ok()?,
+        })
+    }
+
+    pub fn is(&self, class: Class) -> bool {
+        self.metadata.event_code == class.name()
+    }
+
+    pub fn passes(&self, filter: &Filter) -> bool {
+        let is_refusal =
+            self.is(Class::Denial) || self.is(Class::Login) && self.status_id == FAILED;
+        // The resource of an ACL can be a prefix.
+        let names = |topic: &String, it: &Resource| {
+            it.kind == "topic"
+                && it
+                    .name
+                    .strip_suffix('*')
+                    .map_or(it.name == *topic, |prefix| topic.starts_with(prefix))
+        };
+        filter.since.is_none_or(|since| self.time >= since)
+            && filter
+                .principal
+                .as_ref()
+                .is_none_or(|it| *it == self.actor.user.name)
+            && filter
+                .topic
+                .as_ref()
+                .is_none_or(|topic| self.resources.iter().any(|it| names(topic, it)))
+            && (is_refusal || !filter.is_denied)
+    }
+}
+
+pub(super) const HEADING: &str =
+    "TIME                      NODE  USER              FROM             RESULT     OPERATION\n";
+
+/// One line for each resource.
+impl Display for Line {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let or_dash = |text: &str| escaped(if text.is_empty() { "-" } else { text }).into_owned();
+        let begin = format!(
+            "{}  {:<4}  {:<16}  {:<15}",
+            times::shown(self.time),
+            self.id().map_or(-1, |it| it.node),
+            or_dash(as_typed(&self.actor.user.name)),
+            or_dash(&self.src_endpoint.ip),
+        );
+        let result = |error: &str| match self.status_id {
+            _ if self.is(Class::Denial) => "denied",
+            REQUESTED => "requested",
+            FAILED => "failed",
+            _ if !error.is_empty() => "failed",
+            _ => "done",
+        };
+        let operation = if self.is(Class::Login) {
+            format!("Login with {}", self.auth_protocol)
+        } else {
+            self.api.operation.clone()
+        };
+        let count = match self.count {
+            Some(count) if self.is(Class::Node) => {
+                format!(", {count} since {}", times::shown(self.start_time))
+            }
+            Some(count) => format!(", {count} more since {}", times::shown(self.start_time)),
+            None => String::new(),
+        };
+        let mut write = |result: &str, what: String, details: &[&str]| {
+            let details = details.iter().filter(|it| !it.is_empty());
+            let details = String::from_iter(details.map(|it| format!(": {it}")));
+            writeln!(
+                f,
+                "{begin}  {result:<9}  {}",
+                escaped(&format!("{what}{count}{details}"))
+            )
+        };
+        if self.resources.is_empty() {
+            return write(result(""), operation, &[&self.status_detail]);
+        }
+        for Resource { kind, name, data } in &self.resources {
+            let rule = if self.is(Class::Denial) {
+                &*data.rule
+            } else {
+                ""
+            };
+            let details = [&data.change, &data.error, rule, &self.status_detail];
+            write(
+                result(&data.error),
+                format!("{operation} {kind} {name}"),
+                &details,
+            )?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,64 @@
+//! Keeps clients from creating, changing and deleting the topic of the audit log. Pure.
+
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+
+use klamm_base::audit::topic::{self, AUDIT, CREATION_TAG, SINCE_LEVEL};
+use klamm_base::config::Overrides;
+use klamm_base::config::alter::Change;
+use klamm_base::config::def::audit::AuditConfig;
+use klamm_base::metadata::MetadataImage;
+use klamm_base::{ApiError, ErrorCode};
+
+/// The configs of the new topic if it is the audit log.
+///
+/// # Errors
+/// INVALID_TOPIC_EXCEPTION for any other topic with this name.
+pub(crate) fn configs_of(
+    draft: &MetadataImage,
+    asked: &CreatableTopic,
+    config: &AuditConfig,
+) -> Result<Option<Overrides>, ApiError> {
+    if asked.name.as_str() != AUDIT {
+        return Ok(None);
+    }
+    if !asked.unknown_tagged_fields.contains_key(&CREATION_TAG)
+        || draft.klamm_version() < SINCE_LEVEL
+    {
+        let message =
+            format!("The name {AUDIT} is reserved for the audit log, which the nodes create.");
+        return Err(ApiError::new(ErrorCode::InvalidTopicException, message));
+    }
+    let mut configs = Overrides::new();
+    configs.extend(topic::configs(config.retention_ms).map(|(key, value)| (key.to_owned(), value)));
+    Ok(Some(configs))
+}
+
+/// # Errors
+/// `code`, if the topic is the audit log.
+pub(crate) fn refuse(draft: &MetadataImage, name: &str, code: ErrorCode) -> Result<(), ApiError> {
+    if name != AUDIT || topic::is_taken(draft) {
+        return Ok(());
+    }
+    let message = format!(
+        "Topic {AUDIT} is the audit log, which no client can change or delete. The config audit.retention.ms of the nodes limits it."
+    );
+    Err(ApiError::new(code, message))
+}
+
+/// Allows only changes that cannot lose a record, so it does not matter who asks for them.
+pub(crate) fn check_changes(
+    draft: &MetadataImage,
+    name: &str,
+    changes: &[Change],
+    config: &AuditConfig,
+) -> Result<(), ApiError> {
+    let is_harmless = |change: &Change| match (&*change.name, change.value.as_deref()) {
+        ("retention.ms", Some(value)) => value.parse() == Ok(config.retention_ms),
+        ("remote.storage.enable", Some("true")) => true,
+        (key, _) => key.ends_with(".throttled.replicas"),
+    };
+    if changes.iter().all(is_harmless) {
+        return Ok(());
+    }
+    refuse(draft, name, ErrorCode::InvalidConfig)
+}

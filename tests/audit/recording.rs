@@ -1,0 +1,137 @@
+//! What is recorded, and how `klamm audit` selects it.
+
+use super::records::{ON, summary, wait_for};
+use super::{launch, login, terminal};
+use crate::authorization::rights::log_in;
+use crate::http::client::Http;
+use crate::support::Client;
+use crate::support::process::Launch;
+
+#[test]
+fn logins_changes_denials_and_access_are_recorded() {
+    let broker = launch(&["audit.access.topics=sal*"]).in_memory().start();
+    let (at, admin, ann) = (terminal(broker.bootstrap()), login("admin"), login("ann"));
+    at.ok(&format!("topic create salaries other {admin}"));
+    at.ok(&format!("acl allow ann read salaries {admin}"));
+    for topic in ["salaries", "other"] {
+        at.ok_with("hunter2\n", &format!("produce {topic} {admin}"));
+    }
+    at.ok(&format!("consume salaries --from-beginning -n 1 {ann}"));
+    at.run(&format!("topic delete salaries --yes {ann}"));
+    at.run(&format!("topic create other new {admin}"));
+    at.ok(&format!(
+        "group reset-offsets billing --topic salaries --to-earliest --execute {admin}"
+    ));
+    at.file("wrong", "hunter2");
+    for user in ["ann", "hunter2"] {
+        at.run(&format!(
+            "topic list --user {user} --mechanism PLAIN --password-file wrong"
+        ));
+    }
+    let http = Http::to(broker.address()).as_user("admin", "x");
+    http.post("/subjects/s/versions", r#"{"schema":"\"string\""}"#)
+        .ok();
+    http.put("/console/api/user?name=bob", r#""hunter2""#);
+    let jaas = r#"sasl.jaas.config=PlainLoginModule required user_admin="x" user_ann="x" user_c="hunter2";"#;
+    at.run(&format!(
+        "config alter --broker 1 --add-config '{jaas}' {admin}"
+    ));
+
+    let records = wait_for(
+        &at,
+        &admin,
+        &[
+            "node Success Start",
+            "User:admin login Success PLAIN",
+            "User:admin login Success HTTP Basic",
+            "User:ann login Failure PLAIN",
+            "unknown login Failure PLAIN",
+            "User:admin change Unknown CreateAcls topic:salaries",
+            "User:admin change Success CreateAcls topic:salaries",
+            "User:admin access Success WRITE topic:salaries",
+            "User:ann access Success READ topic:salaries",
+            "User:ann denial Failure DELETE topic:salaries",
+            "User:admin change Success ResetOffsets group:billing topic:salaries",
+            "User:admin change Success AlterSchemas subject:s",
+            "User:admin change Unknown IncrementalAlterConfigs node:1",
+        ],
+    );
+    let all = Vec::from_iter(records.iter().map(summary)).join("\n");
+    assert!(
+        !all.contains("WRITE topic:other") && !all.contains("User:ann change"),
+        "{all}"
+    );
+    assert!(!serde_json::to_string(&records).unwrap().contains("hunter2"));
+
+    let shown = |options: &str| at.ok(&format!("audit {options} {admin}"));
+    let denied = shown("--topic salaries --denied --since 1h");
+    let line = denied.lines().nth(1).unwrap();
+    assert!(
+        line.contains(" ann ")
+            && line.ends_with("denied     DELETE topic salaries: no ACL of the resource allows it"),
+        "{denied}"
+    );
+    assert!(
+        shown("--topic other")
+            .contains("failed     CreateTopics topic other: TOPIC_ALREADY_EXISTS")
+    );
+    assert!(
+        shown("--principal ann")
+            .lines()
+            .skip(1)
+            .all(|line| line.contains(" ann "))
+    );
+    assert!(shown("--check").contains("There is no gap"));
+}
+
+#[test]
+fn clients_of_an_open_node_are_recorded_with_the_topics_that_they_create() {
+    let broker = Launch::with(&[ON[0], ON[1], "audit.access.topics=*"])
+        .in_memory()
+        .start();
+    let mut client = Client::connect(broker.address());
+    client.make_topic("t");
+    client.produce("t", &[b"x"]);
+    client.read_from("t", 0, 0);
+    wait_for(
+        &terminal(broker.bootstrap()),
+        "",
+        &[
+            "User:ANONYMOUS change Success CreateTopicsAutomatically topic:t",
+            "User:ANONYMOUS access Success WRITE topic:t",
+            "User:ANONYMOUS access Success READ topic:t",
+        ],
+    );
+}
+
+#[test]
+fn repetitions_are_counted_and_a_clean_stop_loses_none() {
+    let mut broker = launch(&["audit.access.topics=*"]).on_own_port().start();
+    let (at, admin) = (terminal(broker.bootstrap()), login("admin"));
+    let mut client = Client::connect(broker.address());
+    log_in(&mut client, "admin");
+    client.create_topic("t", &[]);
+    for _ in 0..50 {
+        client.produce("t", &[b"x"]);
+    }
+    broker.stop();
+    broker.start_with(&["audit.retention.ms=2h"]);
+    let records = wait_for(&at, &admin, &["node Success Stop"]);
+    let writes = Vec::from_iter(records.iter().filter(|it| summary(it).contains("WRITE")));
+    assert!(writes.len() <= 3);
+    assert_eq!(
+        writes
+            .iter()
+            .map(|it| it["count"].as_u64().unwrap_or(1))
+            .sum::<u64>(),
+        50
+    );
+    at.ok(&format!("audit --check {admin}"));
+    crate::support::waiting::eventually("the new retention", || {
+        at.ok(&format!(
+            "config describe --topic __audit --output json {admin}"
+        ))
+        .contains("7200000")
+        .then_some(())
+    });
+}
