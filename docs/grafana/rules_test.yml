@@ -87,6 +87,8 @@ tests:
       - { series: 'klamm_backup_age_seconds{job="klamm",instance="a"}', values: '9000x120' }
       - { series: 'klamm_backup_interval_seconds{job="klamm",instance="a"}', values: '3600x120' }
       - { series: 'klamm_bucket_bad_objects{job="klamm",instance="a"}', values: '1x120' }
+      - { series: 'klamm_audit_failing{job="klamm",instance="a",cause="topic"}', values: '1x120' }
+      - { series: 'klamm_audit_dropped_records_total{job="klamm",instance="a"}', values: '0+5x120' }
     promql_expr_test:
       - expr: sort_desc(count by (alertname) (ALERTS{alertstate="firing"}))
         eval_time: 2h

@@ -68,6 +68,13 @@ fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
         ClientError::Refused {
             code: ErrorCode::SaslAuthenticationFailed,
             ..
+        } if user == UNKNOWN_USER => {
+            let is_of_broker = error.to_string().contains("invalid_token");
+            is_of_broker.then(|| "the log of the broker says why it rejects the token".into())
+        }
+        ClientError::Refused {
+            code: ErrorCode::SaslAuthenticationFailed,
+            ..
         } => Some(format!(
             "check the name and the password; an administrator can replace it: klamm user set-password {}",
             quoted(user)
@@ -131,7 +138,10 @@ pub fn of_registry(error: &RegistryError) -> Option<String> {
 /// The command that grants the right which a refusal of klamm's registry names.
 fn subject_right(message: &str) -> Option<String> {
     let (user, rest) = message.split_once(" lacks the right ")?;
-    let (operation, resource) = rest.rsplit_once(';')?.0.split_once(" on ")?;
+    let (operation, resource) = rest
+        .rsplit_once("; `klamm acl allow`")?
+        .0
+        .split_once(" on ")?;
     let resource = match resource.strip_prefix("subject ") {
         Some(subject) => format!("--subject {}", quoted(subject)),
         None if resource == "the cluster" => "--cluster".into(),
@@ -145,7 +155,7 @@ fn subject_right(message: &str) -> Option<String> {
     ))
 }
 
-fn of_tls(reason: &str) -> Option<&'static str> {
+pub fn of_tls(reason: &str) -> Option<&'static str> {
     let tips = [
         (
             "unknown authority",
@@ -204,12 +214,18 @@ fn right(code: ErrorCode, subject: &str, command: &str, user: &str) -> Option<St
         {
             ("alter", "--cluster".into())
         }
+        // The right to write to any topic includes this.
+        ErrorCode::ClusterAuthorizationFailed if subject == "a producer id" => {
+            ("write", "TOPIC".into())
+        }
         ErrorCode::ClusterAuthorizationFailed => (on_cluster(command), "--cluster".into()),
         _ => return None,
     };
     let login = match user {
         ANONYMOUS => "log in with --user NAME; or ",
-        UNKNOWN_USER => "'klamm whoami' shows your user and groups; ",
+        UNKNOWN_USER => {
+            "'klamm whoami' shows your user and groups, and 'klamm doctor' whether a rule denies this; if none does, "
+        }
         _ => "",
     };
     Some(format!(

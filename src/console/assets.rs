@@ -57,7 +57,16 @@ pub async fn get(_: Arc<Console>, request: Request) -> Result<Response, Error> {
     // The registry and the REST proxy answer `/` with JSON.
     headers.insert(header::VARY, fixed("accept"));
     headers.insert(header::CONTENT_SECURITY_POLICY, fixed(POLICY));
-    headers.insert(header::REFERRER_POLICY, fixed("same-origin"));
+    // After a sign-on, the query has a code, which the requests for the other files must not repeat.
+    let has_query = request.head.uri.query().is_some();
+    headers.insert(
+        header::REFERRER_POLICY,
+        fixed(if has_query {
+            "strict-origin"
+        } else {
+            "same-origin"
+        }),
+    );
     Ok(response)
 }
 

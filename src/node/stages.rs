@@ -56,6 +56,12 @@ pub(super) fn warn_about(settings: &Settings) {
             );
         }
     }
+    for entry in config.authorizer.misspelled_super_users() {
+        warn!(
+            entry,
+            "an entry of super.users names no user and no group; write User:NAME or Group:NAME, and separate them with semicolons"
+        );
+    }
     if config.cluster.security_downgrade_enable {
         warn!(
             "{DOWNGRADE} is set, so a missing key can open this node; remove it after this start"

@@ -102,17 +102,18 @@ impl Caller {
         if self.session.may(operation, kind, name) {
             return Ok(());
         }
+        let remedy = self.session.remedy(operation, kind, name);
         let resource = match kind {
             AclResourceType::Cluster => "the cluster".into(),
             kind => format!("{} {name}", kind.name().to_lowercase()),
         };
-        Err(self.lacks(operation, &resource))
+        Err(self.lacks(operation, &resource, &remedy))
     }
 
-    pub(crate) fn lacks(&self, operation: AclOperation, resource: &str) -> Error {
+    pub(crate) fn lacks(&self, operation: AclOperation, resource: &str, remedy: &str) -> Error {
         let (principal, operation) = (self.session.principal(), operation.name());
         Error::forbidden(format!(
-            "{principal} lacks the right {operation} on {resource}; `klamm acl allow` gives it"
+            "{principal} lacks the right {operation} on {resource}; {remedy}"
         ))
     }
 

@@ -36,7 +36,10 @@ impl Right {
             _ if includes_topics && caller.session.may_on_cluster(operation) => return Ok(()),
             On::Topic(parameter) => (Topic, parameter),
             On::TopicsInBody if caller.session.may_somewhere(operation, Topic) => return Ok(()),
-            On::TopicsInBody => return Err(caller.lacks(operation, "any topic")),
+            On::TopicsInBody => {
+                let remedy = caller.session.remedy(operation, Topic, "*");
+                return Err(caller.lacks(operation, "any topic", &remedy));
+            }
         };
         let in_path = request.optional_param(parameter).map(Into::into);
         let name = in_path.or_else(|| request.query(parameter));

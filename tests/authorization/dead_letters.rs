@@ -26,6 +26,7 @@ impl Queue {
         let settings = secured(["worker".into(), "tuner".into()]);
         let mut settings = Vec::from_iter(settings.iter().map(String::as_str));
         settings.extend(tokens::settings());
+        settings.push("super.users=User:admin;Group:admins");
         settings.push("errors.deadletterqueue.auto.create.topics.enable=true");
         let queue = Self(BrokerProcess::start(&settings));
         let mut admin = queue.connect("admin");
@@ -178,6 +179,12 @@ fn groups_of_the_owner_only_deny() {
     ] {
         queue.rule("Group:ops", ALLOW, right);
     }
+    let mut boss = Client::connect(queue.0.address());
+    tokens::log_in(&mut boss, &tokens::token("boss", &["admins"]));
+    assert_eq!(
+        try_configure(&mut boss, GROUP_TYPE, GROUP, &[TOPIC]),
+        Err(TopicAuthorizationFailed)
+    );
     let mut ann = Client::connect(queue.0.address());
     tokens::log_in(&mut ann, &tokens::token("ann", &["ops", "CN=interns,O=x"]));
     assert_eq!(

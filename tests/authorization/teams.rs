@@ -84,18 +84,54 @@ fn rights_of_a_group_end_with_the_token() {
 }
 
 #[test]
-fn login_with_groups_creates_no_delegation_token() {
+fn user_of_a_provider_gets_no_login_that_escapes_its_groups() {
     let node = with_topic(&["delegation.token.secret.key=k"]);
-    let created = |groups: &[&str]| {
+    let created = |client: &mut Client| {
+        ErrorCode::try_from_code(delegation_tokens::create(client, "bob").error_code)
+    };
+    for groups in [&["interns"][..], &[]] {
         let mut ann = node.connect();
         log_in(&mut ann, &token("ann", groups));
-        ErrorCode::try_from_code(delegation_tokens::create(&mut ann, "bob").error_code)
-    };
-    assert_eq!(
-        created(&["interns"]),
-        Some(ErrorCode::DelegationTokenRequestNotAllowed)
+        assert_eq!(
+            created(&mut ann),
+            Some(ErrorCode::DelegationTokenRequestNotAllowed)
+        );
+    }
+    assert_eq!(created(&mut rights::connect(&node, "admin")), None);
+    terminal(node.address()).fails(
+        1,
+        &format!("user create sso:ann {ADMIN}"),
+        &["sasl.oauthbearer.user.prefix"],
     );
-    assert_eq!(created(&[]), None);
+}
+
+#[test]
+fn denial_for_a_group_is_never_answered_with_a_rule_that_allows() {
+    let node = with_topic(&[]);
+    let at = terminal(node.address());
+    at.ok(&format!("acl deny Group:guests write '*' {ADMIN}"));
+    let refused = at.pipe(
+        "x\n",
+        &format!(
+            "produce t {}",
+            as_member(&at, "ann", &["payments", "guests"])
+        ),
+    );
+    assert!(
+        refused.code == Some(1) && !refused.stderr.contains("idempotent-write"),
+        "{}",
+        refused.stderr
+    );
+    let problems = at.ok(&format!("doctor {ADMIN}"));
+    assert!(
+        problems.contains("--member-of guests") && !problems.contains("acl allow"),
+        "{problems}"
+    );
+    let answer = over_http(node.address(), &token("ann", &["interns"])).get("/topics/t");
+    assert!(
+        answer.body.contains("deny Group:interns") && !answer.body.contains("acl allow"),
+        "{answer:?}"
+    );
 }
 
 #[test]
@@ -259,6 +295,7 @@ fn rules_without_the_claim_are_noticed_until_it_is_set() {
         &format!("acl deny Group:interns read t {ADMIN}"),
         &[unset],
     );
+    at.fails(0, &format!("acl list {ADMIN}"), &[unset]);
     let ann = as_member(&at, "ann", &["ops"]);
     assert_eq!(at.json(&format!("whoami {ann}"))["groups"], json!([]));
     assert!(

@@ -7,7 +7,9 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, FindCoordinatorRequest};
 use klamm_base::ErrorCode;
 
+use crate::audit::records::{ON, wait_for};
 use crate::bucket::{Directory, QUICK, assert_reads};
+use crate::cli::terminal::Terminal;
 use crate::disk_faults::{STORAGE, SmallDisk, assert_records, write};
 use crate::support::Client;
 use crate::support::everyday::{error, text, topic_name};
@@ -231,4 +233,25 @@ fn full_disk_gives_up_uploaded_segments_of_a_tiered_topic() {
     // Twice the disk.
     (0..1500).for_each(|n| write_when_possible(&mut client, "t", n));
     assert_reads(&mut client, "t", 0..1500);
+}
+
+#[test]
+fn topic_is_deleted_and_recorded_on_a_full_disk_although_the_audit_log_is_required() {
+    let Some(disk) = SmallDisk::mount(24 << 20) else {
+        return;
+    };
+    let settings = [
+        ON[0],
+        ON[1],
+        "audit.required=true",
+        "log.segment.delete.delay.ms=0",
+    ];
+    let broker = Launch::with(&settings).data(disk.data()).start();
+    let mut client = Client::connect(broker.address());
+    client.make_topic("t");
+    write_until_rejected(&mut client, "t", 0);
+    disk.fill();
+    assert_eq!(client.delete_topic("t"), None);
+    let deleted = "User:ANONYMOUS change Success DeleteTopics topic:t";
+    wait_for(&Terminal::of(broker.bootstrap()), "", &[deleted]);
 }

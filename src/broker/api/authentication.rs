@@ -162,6 +162,14 @@ pub(super) fn count(session: &Session, outcome: Outcome) {
 }
 
 impl Session {
+    /// Whether the client has logged in with a token whose groups count, even if this one names none.
+    pub(super) fn may_have_groups(&self) -> bool {
+        let config = self.broker.config();
+        let oauth = config.listener(&self.listener).and_then(|it| it.oauth());
+        self.login.mechanism() == Some(Mechanism::OauthBearer)
+            && oauth.is_some_and(|it| it.groups_claim().is_some())
+    }
+
     /// Stores who the client is. A later authentication must lead to the same principal.
     fn authenticate(&self, identity: Identity) -> Result<(), Failure> {
         if self.is_authenticated() && *self.principal() != identity.principal {

@@ -16,7 +16,7 @@ use klamm_base::ErrorCode;
 use klamm_base::metadata;
 use klamm_base::metadata::access::AclOperation::{self, *};
 use klamm_base::metadata::access::AclResourceType::{self, *};
-use klamm_network::security::authorizer::{Authorizer, Requester, Verdict};
+use klamm_network::security::authorizer::{Authorizer, Requester, Rule, Verdict};
 
 /// The name of the cluster in ACLs (`Resource.CLUSTER_NAME`).
 pub(super) const CLUSTER_NAME: &str = "kafka-cluster";
@@ -91,6 +91,30 @@ impl Session {
         };
         let verdict = self.verdict(&authorizer, operation, kind, name);
         (verdict.allowed, verdict.by.to_string())
+    }
+
+    /// The ACL that denies an operation to the user or one of its groups, in words.
+    pub(super) fn denying_rule(
+        &self,
+        operation: AclOperation,
+        kind: AclResourceType,
+        name: &str,
+    ) -> Option<String> {
+        match self.verdict(&*self.authorizer()?, operation, kind, name) {
+            Verdict {
+                allowed: false,
+                by: Rule::Acl(acl),
+            } => Some(acl.to_string()),
+            _ => None,
+        }
+    }
+
+    /// The end of an error for a right that the client lacks.
+    pub fn remedy(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> String {
+        match self.denying_rule(operation, kind, name) {
+            Some(rule) => format!("a rule denies it: {rule}"),
+            None => "`klamm acl allow` gives it".into(),
+        }
     }
 
     /// Whether `super.users` has the user or one of its groups.

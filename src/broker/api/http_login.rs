@@ -27,7 +27,9 @@ impl Session {
     pub async fn sign_on(&self, step: &Step) -> Result<messages::Outcome, Refusal> {
         let (broker, at) = (&self.broker, surroundings(self));
         let outcome = broker.sign_on.run(step, &broker.authentication, &at).await;
-        if let Err(Refusal::Rejected(reason) | Refusal::Unavailable(reason)) = &outcome {
+        if let Err(Refusal::Rejected(reason) | Refusal::Unavailable(reason))
+        | Ok(messages::Outcome::Deferred { reason, .. }) = &outcome
+        {
             refuse(
                 self,
                 "OpenID Connect",

@@ -165,6 +165,11 @@ impl Login {
         }
     }
 
+    /// Of the last successful authentication.
+    pub fn mechanism(&self) -> Option<Mechanism> {
+        Some(self.state.lock().done.as_ref()?.mechanism)
+    }
+
     /// When the client must have authenticated itself again.
     pub fn expires(&self) -> Option<Instant> {
         self.state.lock().done.as_ref()?.expires

@@ -6,10 +6,12 @@ use super::explained;
 use super::rules::{self, concerns};
 use super::wire::{self, Row};
 use crate::error::Result;
-use crate::output::{Format, Table};
-use klamm_base::metadata::access::principals::as_typed;
+use crate::output::{Format, Table, note};
+use klamm_base::metadata::access::principals::{GROUP, as_typed};
 use klamm_base::metadata::access::{Acl, AclPermission};
+use klamm_base::visible::escaped;
 use klamm_client::Client;
+use klamm_client::acls::settings;
 
 #[derive(Args)]
 #[command(
@@ -57,6 +59,17 @@ impl List {
         };
         let mut acls = wire::all(client).await.map_err(explained)?;
         acls.retain(is_shown);
+        if let Some(acl) = acls.iter().find(|acl| acl.principal.starts_with(GROUP))
+            && let Some(why) = settings::of_authorizer(client)
+                .await
+                .unwrap_or_default()
+                .unused(&acl.principal)
+        {
+            note(format!(
+                "warning: the rules for groups have no effect: {}",
+                escaped(&why)
+            ));
+        }
         let rows: Vec<Row> = acls.iter().map(Row::from).collect();
         format.print(&rows, || table(&acls))
     }

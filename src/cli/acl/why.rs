@@ -16,6 +16,7 @@ use klamm_base::metadata::access::principals::{GROUP, USER, as_typed};
 use klamm_base::metadata::access::{Acl, AclOperation, AclResource, AclResourceType};
 use klamm_base::visible::escaped;
 use klamm_client::Client;
+use klamm_client::acls::mistakes;
 use klamm_client::acls::settings::{self, Settings};
 use klamm_network::security::authorizer::{Authorizer, Requester, Rule, Verdict};
 use klamm_network::security::{Groups, Principal};
@@ -116,6 +117,11 @@ impl Why {
     /// Says if the user's real groups could lead to another answer.
     fn warn(&self, settings: &Settings, acls: &[Acl], resources: &[AclResource]) {
         const NAMED: usize = 10;
+        if let Some(why) = self.groups().names().find_map(mistakes::of_group) {
+            note(format!(
+                "warning: {why}; give each group a --member-of of its own"
+            ));
+        }
         if let Some(name) = self.groups().names().next() {
             if let Some(why) = settings.unused(&format!("{GROUP}{name}")) {
                 note(format!(

@@ -10,7 +10,7 @@ use super::login::{AddressParser, Chosen};
 use super::{CLIENT_ID, DEFAULT_BROKER, profile};
 use crate::error::{CliError, Result};
 use crate::output::{note, print};
-use crate::{files, runtime};
+use crate::{files, runtime, tips};
 use klamm_base::replace_file::replace_file;
 use klamm_base::visible::escaped;
 use klamm_base::words::{plural, quoted};
@@ -136,7 +136,11 @@ fn create(path: &Path, text: &str) -> Result {
 async fn sign_on(client: &SignOnClient) -> Result<Tokens> {
     let failed = |refusal| {
         let (Refusal::Rejected(why) | Refusal::Unavailable(why)) = refusal;
-        CliError::failed(format!("cannot log in: {why}"))
+        let of_plain = why.contains("uses TLS").then_some("use --ca FILE with the certificate authority of the cluster, or --tls if the system knows it");
+        match of_plain.or(tips::of_tls(&why)) {
+            Some(tip) => CliError::failed_with_tip(format!("cannot log in: {why}"), tip),
+            None => CliError::failed(format!("cannot log in: {why}")),
+        }
     };
     let Outcome::Device(device) = client.send(&Step::StartDevice).await.map_err(failed)? else {
         return Err(CliError::failed("cannot log in: the node has sent no code"));

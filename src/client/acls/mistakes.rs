@@ -27,7 +27,7 @@ fn looks_like_pattern(name: &str) -> bool {
         && (name.contains(['*', '?', '[', '|']) || name.starts_with('^') || name.ends_with('$'))
 }
 
-fn of_group(name: &str) -> Option<String> {
+pub fn of_group(name: &str) -> Option<String> {
     let why = match name {
         "" => "write its name after Group:",
         _ if name.contains('*') => "a rule is for one group, or with '*' for everybody",
@@ -51,7 +51,9 @@ fn of_user(principal: &str) -> Option<String> {
     let is_certificate = name.contains('=');
     let why = match kind.as_deref() {
         Some("user") => "write the name alone, or with User: in this spelling",
-        Some("group" | "role") => "write Group:NAME for a group or a role in a token",
+        Some("group" | "groups" | "role" | "roles" | "team") => {
+            "write Group:NAME for a group or a role in a token"
+        }
         // The name in a certificate can have a wildcard, and some identity providers use a bar.
         _ if !is_certificate && looks_like_pattern(&name.replace('|', "")) => {
             "a rule is for one user, or with '*' for everybody"

@@ -19,6 +19,7 @@ use crate::decision::code_and_text;
 use crate::{Controller, Decision};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
+use klamm_base::config::def::sasl::USER_PREFIX;
 use klamm_base::metadata::access::{ScramCredential, ScramMechanism};
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
 use klamm_network::security::sasl::credential_from;
@@ -44,7 +45,13 @@ impl Controller {
         let deletions = request.deletions.iter();
         let deletions = deletions.map(|one| (&one.name, one.mechanism, delete(draft, one)));
         let upsertions = request.upsertions.iter();
-        let upsertions = upsertions.map(|one| (&one.name, one.mechanism, upsert(one)));
+        let upsertions = upsertions.map(|one| {
+            (
+                &one.name,
+                one.mechanism,
+                self.check_local(&one.name).and_then(|()| upsert(one)),
+            )
+        });
         for (user, mechanism, outcome) in deletions.chain(upsertions) {
             let user = outcomes.entry(user).or_insert_with(|| Ok(BTreeMap::new()));
             let Ok(changes) = user else { continue };
@@ -68,6 +75,18 @@ impl Controller {
         let response = AlterUserScramCredentialsResponse::default().with_results(results.collect());
         let changes = outcomes.into_values().flatten();
         Decision::atomic(changes.flat_map(BTreeMap::into_values).collect(), response)
+    }
+
+    /// With a password, a user of the identity provider would escape its groups and the end of its account.
+    fn check_local(&self, user: &str) -> Result<(), ApiError> {
+        let listeners = self.config.listener_security.values();
+        let mut prefixes = listeners.filter_map(|it| Some(it.oauth()?.user_prefix()));
+        match prefixes.find(|prefix| !prefix.is_empty() && user.starts_with(prefix)) {
+            Some(prefix) => Err(unacceptable(&format!(
+                "Names that begin with {prefix} belong to the identity provider ({USER_PREFIX}), and get no password"
+            ))),
+            None => Ok(()),
+        }
     }
 }
 

@@ -62,3 +62,27 @@ pub(crate) fn check_changes(
     }
     refuse(draft, name, ErrorCode::InvalidConfig)
 }
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::testing::{World, apply, topic};
+    use klamm_base::metadata::MetadataRecord;
+
+    #[test]
+    fn topic_of_a_user_with_this_name_stays_an_ordinary_one() {
+        let mut world = World::new(&[1]);
+        let code = ErrorCode::InvalidTopicException;
+        assert_eq!(world.create(topic(AUDIT)).error_code, code.code());
+        assert!(refuse(&world.image, AUDIT, code).is_err());
+        let stored = MetadataRecord::Topic {
+            topic_id: Uuid::from_u128(77),
+            name: AUDIT.into(),
+        };
+        apply(&mut world.image, &[stored]);
+        assert!(refuse(&world.image, AUDIT, code).is_ok());
+        assert!(!topic::is_protected(&world.image, AUDIT));
+    }
+}

@@ -121,9 +121,10 @@ impl Scene<'_> {
         if is_allowed {
             return Ok(());
         }
+        let remedy = session.remedy(operation, kind, name);
         let (principal, operation) = (session.principal(), operation.name());
         Err(Error::forbidden(format!(
-            "{principal} lacks the right {operation} on {shown}; `klamm acl allow` gives it"
+            "{principal} lacks the right {operation} on {shown}; {remedy}"
         )))
     }
 

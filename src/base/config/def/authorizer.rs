@@ -35,6 +35,17 @@ impl AuthorizerConfig {
     pub fn super_users(&self) -> impl Iterator<Item = &str> {
         principals(&self.super_users)
     }
+
+    /// The entries that no client matches. The name of a certificate can have commas, too.
+    pub fn misspelled_super_users(&self) -> impl Iterator<Item = &str> {
+        let has_type = |text: &str| {
+            ["User:", "Group:"]
+                .iter()
+                .any(|it| text.trim_start().starts_with(it))
+        };
+        self.super_users()
+            .filter(move |it| !has_type(it) || it.split(',').skip(1).any(has_type))
+    }
 }
 
 fn principals(text: &str) -> impl Iterator<Item = &str> {
@@ -45,5 +56,20 @@ fn check_principals(text: &str) -> Result<(), String> {
     match principals(text).find(|one| !one.contains(':')) {
         Some(name) => Err(format!("{name} has no type; write User:{name}")),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::BrokerConfig;
+
+    #[test]
+    fn entries_with_another_type_or_separator_are_misspelled() {
+        let mut config = BrokerConfig::default().authorizer;
+        config.super_users = "User:CN=a,O=b;Group:c;group:d;User:e, Group:f".into();
+        assert_eq!(
+            Vec::from_iter(config.misspelled_super_users()),
+            ["group:d", "User:e, Group:f"]
+        );
     }
 }

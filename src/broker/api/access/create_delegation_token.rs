@@ -28,9 +28,9 @@ pub fn handle(
     if !cx.session.may_use_delegation_tokens() {
         return Reply::Now(refused(ErrorCode::DelegationTokenRequestNotAllowed));
     }
-    if !cx.session.groups().is_empty() {
-        // The token would have no groups, so their denials would not apply to it.
-        info!(principal = %cx.session.principal(), "refused a delegation token, because the login has groups");
+    if cx.session.may_have_groups() {
+        // The token would have no groups, so it would escape the denials of present and later ones.
+        info!(principal = %cx.session.principal(), "refused a delegation token, because groups apply to this login");
         return Reply::Now(refused(ErrorCode::DelegationTokenRequestNotAllowed));
     }
     if let Some(owner) = other_owner(cx, &request)

@@ -12,7 +12,8 @@ use klamm_base::config::alter::Op;
 use klamm_base::metadata::ResourceType;
 use klamm_base::metadata::access::AclOperation::Write;
 use klamm_base::metadata::access::AclResourceType::Topic;
-use klamm_network::security::authorizer::Authorizer;
+use klamm_network::security::Groups;
+use klamm_network::security::authorizer::{Authorizer, Requester};
 
 const COPY_KEY: &str = "errors.deadletterqueue.copy.record.enable";
 
@@ -126,7 +127,12 @@ impl Current {
     ) -> Result<Option<String>, ApiError> {
         let name = topic.map_or(&*self.topic, str::trim);
         let authorizer = session.broker.access.authorizer();
-        let (Some(authorizer), false) = (authorizer, session.is_super_user()) else {
+        // Membership in a group of super users ends with the token, too.
+        let is_lasting = |it: &Authorizer| {
+            it.super_user(Requester::new(session.principal(), &Groups::none()))
+                .is_some()
+        };
+        let Some(authorizer) = authorizer.filter(|it| !is_lasting(it)) else {
             // A super user who turns on copies has not approved the topic that another user chose.
             return Ok(if topic.is_none() {
                 self.owner.clone()

@@ -28,6 +28,14 @@ pub fn handle(cx: &Context, request: InitProducerIdRequest) -> Reply<InitProduce
         Some(id) => cx.session.check(Write, TransactionalId, id),
         // Everyone who may write to a topic may do so idempotently (KIP-679).
         None if cx.session.may_somewhere(Write, Topic) => Ok(()),
+        // This denial is the real cause, and a right on the cluster would not help.
+        None if !cx.session.may_on_cluster(IdempotentWrite)
+            && cx.session.denying_rule(Write, Topic, "*").is_some() =>
+        {
+            cx.session
+                .check(Write, Topic, "*")
+                .map_err(|_| ErrorCode::ClusterAuthorizationFailed)
+        }
         None => cx.session.check_cluster(IdempotentWrite),
     };
     if let Err(code) = allowed {

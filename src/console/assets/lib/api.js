@@ -38,7 +38,7 @@ async function request(address, options = {}) {
     });
   } catch (error) {
     // Another tab may have passed on a login in the meantime.
-    if (error.status === 401 && (login === authorization() || !authorization())) dropLogin();
+    if (error.status === 401 && (login === authorization() || !authorization())) dropLogin(error.message);
     throw error;
   }
 }

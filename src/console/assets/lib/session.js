@@ -19,6 +19,9 @@ const ANSWER_MS = 500;
 /** What the node says about the caller. Undefined at first, and null while a login is needed. */
 export const session = store(undefined);
 
+/** Why a login from a provider has ended, for the login page. */
+export const ending = store(undefined);
+
 /** Whether `console.read.only` is set. The node then refuses all changes. */
 export const readOnly = () => Boolean(session.get()?.read_only);
 
@@ -54,7 +57,8 @@ export function keepRenewal(old, tokens) {
 export const isOutdated = (login) => Number(localStorage.getItem(RENEWALS)) > login.renewals;
 
 /** For a login that the node has rejected. */
-export function dropLogin() {
+export function dropLogin(reason) {
+  if (reason && isSignedOn()) ending.set(new Error(`You must log in again: ${reason}`));
   sessionStorage.removeItem(KEY);
   session.set(null);
 }

@@ -80,7 +80,10 @@ async function spend(old) {
     return false;
   }
   if (ownLogin()?.renewals !== old.renewals) return false;
-  keepRenewal(old, loginOf(await call({ step: "renew", refresh_token: old.refreshToken })));
+  const answer = await call({ step: "renew", refresh_token: old.refreshToken });
+  // Without a usable ID token, the new refresh token must still replace the spent one.
+  const deferred = { ...old, refreshToken: answer.refresh_token, failure: answer.reason, retryAt: Date.now() + PAUSE_MS };
+  keepRenewal(old, answer.outcome === "deferred" ? deferred : loginOf(answer));
   return true;
 }
 
@@ -104,9 +107,10 @@ let renewing;
 let pausedUntil = 0;
 
 /** Fails with the status 401 if the session at the provider has ended. */
-export function renew() {
-  renewing ??= renewInOneTab(ownLogin()).finally(() => (renewing = undefined));
-  return renewing;
+export async function renew() {
+  const login = ownLogin();
+  if (!(Date.now() < login.retryAt)) await (renewing ??= renewInOneTab(login).finally(() => (renewing = undefined)));
+  if (ownLogin()?.failure) throw new Error(ownLogin().failure);
 }
 
 /** Resolves when a call can use the login. While the token is valid, no call waits for the provider. */

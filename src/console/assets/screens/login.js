@@ -3,6 +3,7 @@
 import { logIn } from "../lib/api.js";
 import { submitting, useAction, useForm, useLoad } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/html.js";
+import { ending } from "../lib/session.js";
 import { goToProvider, offered } from "../lib/sign-on.js";
 import { Button, Field, Segments } from "../ui/controls.js";
 import { Failure } from "../ui/states.js";
@@ -19,7 +20,7 @@ function SignOn({ signedOn }) {
   const failed = useLoad(() => signedOn, []).data;
   const { busy, error, run } = useAction();
   return html`${redirectUrl && html`<${Button} kind="primary" busy=${busy} onClick=${() => run(() => goToProvider(redirectUrl))}>Log in with your company account<//>`}
-    <${Failure} error=${error ?? (busy ? undefined : failed)} />`;
+    <${Failure} error=${error ?? (busy ? undefined : (failed ?? ending.get()))} />`;
 }
 
 export function Login({ signedOn }) {

@@ -113,6 +113,14 @@ impl SavedLogin {
                 self.write(&renewed).await?;
                 return Ok(renewed.id_token);
             }
+            Ok(Outcome::Deferred {
+                refresh_token,
+                reason,
+            }) => {
+                saved.refresh_token = Some(refresh_token);
+                self.write(&saved).await?;
+                format!("cannot renew the login: {reason}")
+            }
             Ok(_) => "cannot renew the login: the node has sent no token".to_owned(),
             Err(Refusal::Rejected(why)) => {
                 format!("the login has ended: {why}; run '{}'", self.command)

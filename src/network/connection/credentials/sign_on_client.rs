@@ -46,7 +46,7 @@ impl SignOnClient {
                     return Err(Refusal::Unavailable(message_in(&body)));
                 }
                 Ok((StatusCode::NOT_FOUND, _)) => {
-                    "it has no single sign-on: its console is off, or it is an older version".into()
+                    "it has no single sign-on: its console is off, it is an older version, or this is the address of a proxy and not of a broker".into()
                 }
                 Ok((status, body)) => format!("it answers {status}: {}", message_in(&body)),
                 Err(why) => why,

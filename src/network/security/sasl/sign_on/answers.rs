@@ -74,34 +74,34 @@ pub(super) fn check_id_token(
     nonce: Option<&str>,
     config: &SignOnConfig<'_>,
     now_ms: TimestampMs,
-) -> Result<i64, Refusal> {
+) -> Result<i64, String> {
     if claims["iss"] != config.issuer {
-        return Err(Unavailable(format!(
+        return Err(format!(
             "the token is from {}, but {ISSUER} is {:?}",
             claims["iss"], config.issuer
-        )));
+        ));
     }
     let audience = &claims["aud"];
     let audiences = audience
         .as_array()
         .map_or(std::slice::from_ref(audience), Vec::as_slice);
     if !audiences.iter().any(|it| it == config.client_id) {
-        return Err(Unavailable(format!(
+        return Err(format!(
             "the token is for {audience}, but {CLIENT_ID} and {AUDIENCE} have {:?}",
             config.client_id
-        )));
+        ));
     }
     if claims
         .get("azp")
         .is_some_and(|party| party != config.client_id)
     {
-        return Err(Unavailable(format!(
+        return Err(format!(
             "the token was issued to {}, and not to {CLIENT_ID}",
             claims["azp"]
-        )));
+        ));
     }
     if nonce.is_some_and(|nonce| claims["nonce"] != nonce) {
-        return Err(Rejected("the token belongs to another login".into()));
+        return Err("the token belongs to another login".into());
     }
     let time = |name: &str| {
         claims[name]
@@ -109,16 +109,16 @@ pub(super) fn check_id_token(
             .map(|seconds| (seconds * 1000.0) as TimestampMs)
     };
     let (Some(issued_ms), Some(expires_ms)) = (time("iat"), time("exp")) else {
-        return Err(Unavailable("the token lacks the claim iat or exp".into()));
+        return Err("the token lacks the claim iat or exp".into());
     };
     let ahead_ms = issued_ms.saturating_sub(now_ms);
     let skew_ms = i64::from(config.tokens.sasl_oauthbearer_clock_skew_seconds) * 1000;
     if ahead_ms > skew_ms || expires_ms <= now_ms {
-        return Err(Unavailable(format!(
+        return Err(format!(
             "the clock of the provider is {} {} that of this node; set the clocks right. sasl.oauthbearer.clock.skew.seconds is for small differences",
             duration(ahead_ms.saturating_abs()),
             if ahead_ms > 0 { "ahead of" } else { "behind" }
-        )));
+        ));
     }
     Ok(expires_ms - now_ms)
 }
@@ -132,7 +132,7 @@ mod tests {
 
     const NOW: i64 = 1_000_000;
 
-    fn checked(change: Value) -> Result<i64, Refusal> {
+    fn checked(change: Value) -> Result<i64, String> {
         let mut claims =
             json!({"iss": "me", "aud": "klamm", "nonce": "n", "iat": NOW, "exp": NOW + 60});
         claims
@@ -169,9 +169,7 @@ mod tests {
                 "clock.skew.seconds",
             ),
         ] {
-            let Err(Unavailable(reason)) = checked(change) else {
-                panic!("{named}")
-            };
+            let reason = checked(change).unwrap_err();
             assert!(reason.contains(named), "{reason}");
         }
     }
@@ -179,10 +177,11 @@ mod tests {
     #[test]
     fn token_of_another_login_is_rejected() {
         for nonce in [json!("other"), json!(null)] {
-            assert!(matches!(
-                checked(json!({ "nonce": nonce })),
-                Err(Rejected(_))
-            ));
+            assert!(
+                checked(json!({ "nonce": nonce }))
+                    .unwrap_err()
+                    .contains("another login")
+            );
         }
     }
 

@@ -42,6 +42,11 @@ pub enum Outcome {
         is_too_fast: bool,
     },
     LoggedIn(Tokens),
+    /// The provider has renewed the login, but this node cannot accept the ID token now. The old refresh token is spent.
+    Deferred {
+        refresh_token: String,
+        reason: String,
+    },
 }
 
 #[derive(Serialize, Deserialize)]

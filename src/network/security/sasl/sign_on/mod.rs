@@ -269,24 +269,36 @@ impl Flow<'_> {
         let id_token = answer["id_token"].as_str();
         let id_token =
             id_token.ok_or_else(|| Rejected("the provider has sent no ID token".into()))?;
-        let invalid =
-            |why: &str| Rejected(format!("this node rejects the provider's token: {why}"));
-        let claims: Value =
-            insecure_decode_claims(id_token).map_err(|_| invalid("it is no signed JWT"))?;
-        let lifetime_ms =
-            answers::check_id_token(&claims, nonce, &self.config, self.at.clock.wall_ms())?;
-        let verified = self.authentication.check_token(id_token, self.at).await;
-        verified.map_err(|why| invalid(&why))?;
+        let is_renewal = matches!(self.step, Step::Renew { .. });
         // Without a new refresh token, the old one stays valid (RFC 6749, section 6).
         let refresh_token = match (answer["refresh_token"].as_str(), self.step) {
             (None, Step::Renew { refresh_token }) => Some(refresh_token.clone()),
             (new, _) => new.map(str::to_owned),
         };
-        Ok(Outcome::LoggedIn(Tokens {
-            id_token: id_token.to_owned(),
-            refresh_token,
-            lifetime_ms,
-        }))
+        match (self.check(id_token, nonce).await, refresh_token) {
+            (Ok(lifetime_ms), refresh_token) => Ok(Outcome::LoggedIn(Tokens {
+                id_token: id_token.to_owned(),
+                refresh_token,
+                lifetime_ms,
+            })),
+            (Err(reason), Some(refresh_token)) if is_renewal => Ok(Outcome::Deferred {
+                refresh_token,
+                reason,
+            }),
+            // The code is spent, so the same step cannot succeed later.
+            (Err(reason), _) => Err(Rejected(reason)),
+        }
+    }
+
+    /// Returns the lifetime of the token in milliseconds.
+    async fn check(&self, id_token: &str, nonce: Option<&str>) -> Result<i64, String> {
+        let invalid = |why: &str| format!("this node rejects the provider's token: {why}");
+        let claims: Value =
+            insecure_decode_claims(id_token).map_err(|_| invalid("it is no signed JWT"))?;
+        let lifetime_ms =
+            answers::check_id_token(&claims, nonce, &self.config, self.at.clock.wall_ms())?;
+        let verified = self.authentication.check_token(id_token, self.at).await;
+        verified.map(|_| lifetime_ms).map_err(|why| invalid(&why))
     }
 
     /// Adds the id and the secret of the client.
