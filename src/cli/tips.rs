@@ -253,7 +253,7 @@ fn on_topic(command: &str) -> &'static str {
     match command {
         "produce" | "topic copy" => "write",
         "consume" | "group reset-offsets" | "group delete-offsets" => "read",
-        "share redrive" | "share skip" => "read",
+        "share redrive" | "share skip" | "audit" => "read",
         "topic create" => "create",
         // Only --replace needs the second.
         "topic restore" => "create,delete",

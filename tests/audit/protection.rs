@@ -22,7 +22,7 @@ fn not_even_a_super_user_writes_empties_reconfigures_or_deletes_it() {
         "topic alter __audit --config retention.ms=1",
         "topic alter __audit --config cleanup.policy=compact",
         "config alter --topic __audit --delete-config retention.bytes",
-        "topic add-partitions __audit --to 2",
+        "topic add-partitions __audit --num 2",
     ] {
         at.fails(1, &format!("{line} {admin}"), &["is the audit log"]);
     }

@@ -1,5 +1,9 @@
 //! What is recorded, and how `klamm audit` selects it.
 
+use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
+use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
+use kafka_protocol::messages::{AlterConfigsRequest, UpdateFeaturesRequest};
+
 use super::records::{ON, summary, wait_for};
 use super::{launch, login, terminal};
 use crate::authorization::rights::log_in;
@@ -32,10 +36,27 @@ fn logins_changes_denials_and_access_are_recorded() {
     http.post("/subjects/s/versions", r#"{"schema":"\"string\""}"#)
         .ok();
     http.put("/console/api/user?name=bob", r#""hunter2""#);
-    let jaas = r#"sasl.jaas.config=PlainLoginModule required user_admin="x" user_ann="x" user_c="hunter2";"#;
     at.run(&format!(
-        "config alter --broker 1 --add-config '{jaas}' {admin}"
+        "config alter --broker 1 --add-config ssl.key.password=hunter2 {admin}"
     ));
+    at.ok(&format!("topic add-partitions other --num 1 {admin}"));
+    at.ok(&format!("quota set ann --produce 1MiB {admin}"));
+    let mut client = Client::connect(broker.address());
+    log_in(&mut client, "admin");
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(2)
+        .with_resource_name("new".into());
+    client.call(
+        2,
+        &AlterConfigsRequest::default().with_resources(vec![resource]),
+    );
+    let update = FeatureUpdateKey::default()
+        .with_feature("unknown".into())
+        .with_max_version_level(1);
+    client.call(
+        1,
+        &UpdateFeaturesRequest::default().with_feature_updates(vec![update]),
+    );
 
     let records = wait_for(
         &at,
@@ -54,6 +75,10 @@ fn logins_changes_denials_and_access_are_recorded() {
             "User:admin change Success ResetOffsets group:billing topic:salaries",
             "User:admin change Success AlterSchemas subject:s",
             "User:admin change Unknown IncrementalAlterConfigs node:1",
+            "User:admin change Success CreatePartitions topic:other",
+            "User:admin change Success AlterClientQuotas quota:user=ann",
+            "User:admin change Success AlterConfigs topic:new",
+            "User:admin change Failure UpdateFeatures feature:unknown",
         ],
     );
     let all = Vec::from_iter(records.iter().map(summary)).join("\n");
@@ -65,7 +90,7 @@ fn logins_changes_denials_and_access_are_recorded() {
 
     let shown = |options: &str| at.ok(&format!("audit {options} {admin}"));
     let denied = shown("--topic salaries --denied --since 1h");
-    let line = denied.lines().nth(1).unwrap();
+    let line = denied.lines().last().unwrap();
     assert!(
         line.contains(" ann ")
             && line.ends_with("denied     DELETE topic salaries: no ACL of the resource allows it"),

@@ -246,8 +246,18 @@ fn rules_for_groups_give_the_same_answers() {
     ));
 }
 
-/// The requests of the rows that change nothing, although their API can.
-const WITHOUT_CHANGE: [&str; 0] = [];
+/// These rows have `validate_only`. `tests/audit/recording.rs` sends such requests without it.
+fn only_validates(row: &Row) -> bool {
+    let apis = [
+        "CreateTopics ",
+        "CreatePartitions ",
+        "AlterConfigs ",
+        "IncrementalAlterConfigs ",
+        "UpdateFeatures ",
+        "AlterClientQuotas ",
+    ];
+    apis.iter().any(|api| row.name.starts_with(api))
+}
 
 #[test]
 fn every_permitted_change_and_every_denial_is_in_the_audit_log() {
@@ -284,8 +294,10 @@ fn every_permitted_change_and_every_denial_is_in_the_audit_log() {
             _ if answer.split(' ').any(|code| DENIED.contains(&code)) => {
                 has("denial") && (!stage.rights.is_empty() || !has("change"))
             }
+            // Its user may not delete the topic, and learns only that it does not exist.
+            _ if stage.row.name == "DeleteTopics 5 of an unknown topic" => !has("change"),
             Class::Change if stage.is_complete() => {
-                has(&format!("change Unknown {name} ")) != WITHOUT_CHANGE.contains(&stage.row.name)
+                has(&format!("change Unknown {name} ")) != only_validates(stage.row)
             }
             Class::Data if stage.is_complete() => has("access"),
             _ => true,
@@ -312,7 +324,7 @@ fn every_change_is_refused_while_a_required_audit_log_fails() {
     let mut admin = connect(&broker);
     let is_change = |row: &Row| {
         let api = for_clients().find(|api| row.name.split(' ').next() == Some(api.name));
-        api.unwrap().class == Class::Change && !WITHOUT_CHANGE.contains(&row.name)
+        api.unwrap().class == Class::Change && !only_validates(row)
     };
     let answers = rows()
         .into_iter()

@@ -128,6 +128,8 @@ pub struct Rights<'a> {
     node: &'a TestNode,
     routes: Routes,
     called: BTreeSet<(String, &'static str)>,
+    /// The changing calls that left no record in the audit log.
+    unrecorded: Vec<String>,
     /// Further headers of the next calls.
     pub headers: Vec<(&'static str, &'static str)>,
 }
@@ -142,6 +144,7 @@ impl<'a> Rights<'a> {
             node,
             routes: routes(node),
             called: BTreeSet::new(),
+            unrecorded: Vec::new(),
             headers: Vec::new(),
         }
     }
@@ -172,12 +175,8 @@ impl<'a> Rights<'a> {
         let intern = call(Http::to(self.node.address()).with("authorization", &bearer));
         let before = self.audited_so_far(route);
         let admin = call(user(self.node, "admin"));
-        if let Some(before) = before {
-            let recorded = self.audited_so_far(route).unwrap();
-            assert!(
-                recorded > before,
-                "{method} {path} leaves no record in the audit log"
-            );
+        if before.is_some() && self.audited_so_far(route) <= before {
+            self.unrecorded.push(format!("{method} {path}"));
         }
         assert_eq!(intern.status, bob.status, "{method} {path}: {intern:?}");
         let is_refusal = |body: &str| body.contains(r#""error_code":403"#);
@@ -201,8 +200,8 @@ impl<'a> Rights<'a> {
     /// The number of changes of `admin` in the audit log. `None` if the route is not of that class.
     fn audited_so_far(&self, route: &Route) -> Option<usize> {
         // Records are in the class of access. Consumers do routine work, like those of Kafka's protocol.
-        if !route.is_change() || route.records_for.is_some() || route.path.starts_with("/consumers")
-        {
+        let is_access = route.records_for.is_some() || route.path.ends_with("/redrive");
+        if !route.is_change() || is_access || route.path.starts_with("/consumers") {
             return None;
         }
         let (at, log) = (
@@ -232,5 +231,10 @@ impl<'a> Rights<'a> {
             .filter(|it| is_selected(&it.0, it.1) && !self.called.contains(it))
             .collect();
         assert!(missing.is_empty(), "not checked: {missing:?}");
+        assert!(
+            self.unrecorded.is_empty(),
+            "not in the audit log: {:?}",
+            self.unrecorded
+        );
     }
 }

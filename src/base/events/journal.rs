@@ -31,7 +31,10 @@ const BACKLOG_MAX: usize = 500;
 
 /// Ignores all events until it is opened.
 #[derive(Default)]
-pub struct Events(OnceLock<Arc<Journal>>, OnceLock<Arc<AuditLog>>);
+pub struct Events {
+    journal: OnceLock<Arc<Journal>>,
+    audit: OnceLock<Arc<AuditLog>>,
+}
 
 struct Journal {
     node: BrokerId,
@@ -59,7 +62,7 @@ struct State {
 impl Events {
     /// Only coordinators know which commits are resets, so the audit log learns of them here.
     pub fn share_resets_with(&self, log: Arc<AuditLog>) {
-        let _ = self.1.set(log);
+        let _ = self.audit.set(log);
     }
 
     /// Loads the earlier events of this node from its first data directory.
@@ -74,17 +77,17 @@ impl Events {
             has_uncopied: Notify::new(),
             file: Mutex::new(file),
         };
-        assert!(self.0.set(Arc::new(journal)).is_ok(), "opened twice");
+        assert!(self.journal.set(Arc::new(journal)).is_ok(), "opened twice");
     }
 
     /// Records something that has happened for certain.
     pub fn record(&self, mut event: Event) {
-        if let Some(log) = self.1.get() {
+        if let Some(log) = self.audit.get() {
             reset_in(&event)
                 .into_iter()
                 .for_each(|it| log.record_result(it));
         }
-        let Some(journal) = self.0.get() else {
+        let Some(journal) = self.journal.get() else {
             return;
         };
         let mut state = journal.state.lock();
@@ -102,14 +105,14 @@ impl Events {
 
     /// Keeps an event that another node has recorded.
     pub fn keep_copy(&self, event: Event) {
-        if let Some(journal) = self.0.get() {
+        if let Some(journal) = self.journal.get() {
             journal.keep(journal.state.lock(), Arc::new(event));
         }
     }
 
     /// Waits for events of this node that other nodes should keep, too.
     pub async fn take_uncopied(&self) -> Vec<Arc<Event>> {
-        let Some(journal) = self.0.get() else {
+        let Some(journal) = self.journal.get() else {
             return std::future::pending().await;
         };
         loop {
@@ -123,7 +126,7 @@ impl Events {
 
     /// All events that this node keeps, the newest first.
     pub fn newest_first(&self) -> Vec<Arc<Event>> {
-        let all = self.0.get().map(|it| it.state.lock().store.all());
+        let all = self.journal.get().map(|it| it.state.lock().store.all());
         let mut all = all.unwrap_or_default();
         all.sort_by_key(|event| event.id());
         all.reverse();
@@ -134,7 +137,7 @@ impl Events {
 
     /// Writes what is left. Later events are not written. Blocks.
     pub fn close(&self) {
-        let Some(journal) = self.0.get() else {
+        let Some(journal) = self.journal.get() else {
             return;
         };
         let mut state = journal.state.lock();

@@ -28,7 +28,7 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// replicas, the defaults of topics, the comparison of clocks, the roles of nodes, and what the HTTP interfaces need.
 /// Level 2 adds nodes that leave, the derived default of `min.insync.replicas`, replication streams, and links.
 /// Level 3 adds the reports of replicas that make no progress. Level 4 adds the hand-over of leaders,
-/// counting, listing and skipping the jobs of share groups, and the groups of users.
+/// counting, listing and skipping the jobs of share groups, the groups of users, and the topic of the audit log.
 /// The controller raises it when all nodes support it.
 pub const KLAMM_VERSION: &str = "klamm.version";
 

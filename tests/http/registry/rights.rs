@@ -51,11 +51,18 @@ fn every_route_checks_rights() {
     ] {
         rights.check("GET", path, "", denied);
     }
-    for path in ["", "/versions", "/versions/1/tags"] {
+    rights.check("POST", "/subjects/private", &schema, Refused);
+    for (path, change) in [
+        ("versions", body(&["a", "c?"])),
+        (
+            "versions/latest/tags",
+            json!({"metadata": {"properties": {"k": "w"}}}),
+        ),
+    ] {
         rights.check(
             "POST",
-            &format!("/subjects/private{path}"),
-            &schema,
+            &format!("/subjects/private/{path}"),
+            change,
             Refused,
         );
     }
@@ -77,6 +84,12 @@ fn every_route_checks_rights() {
         rights.check("DELETE", path, "", Refused);
     }
     register(&admin, "private", body(&["a", "b?"]));
+    register(&admin, ":.empty:s", body(&["a"]));
+    for query in ["", "?permanent=true"] {
+        admin
+            .call("DELETE", &format!("/subjects/:.empty:s{query}"), "")
+            .ok();
+    }
     for path in [
         "/subjects/private/versions/1",
         "/subjects/private",
