@@ -43,8 +43,8 @@ pub fn loss(name: &str, registry_topic: &str) -> Option<Loss> {
             "'klamm group delete GROUP' deletes the progress of one group",
         ),
         AUDIT => (
-            "it has the name of the audit log, which no client can delete or empty",
-            "audit.retention.ms limits the audit log",
+            "nobody could tell who did what",
+            "audit.retention.ms limits the audit log, and only your own topic of that name can be deleted",
         ),
         _ if name == SCHEMAS || name == registry_topic => (
             "schemas would be lost, and the records that use them could no longer be decoded",

@@ -11,8 +11,8 @@ use klamm_base::ids::{BrokerId, TimestampMs};
 use klamm_base::metadata::access::principals::from_typed;
 use klamm_base::visible::escaped;
 use klamm_base::words::plural;
-use klamm_client::audit::{AuditReader, Filter, Form, open_ends};
-use klamm_client::{Client, times};
+use klamm_client::audit::{AuditReader, Filter, Form, Nodes};
+use klamm_client::times;
 
 #[derive(Args)]
 #[command(
@@ -73,6 +73,10 @@ pub fn run(args: AuditArgs) -> Result {
         (false, false) => Form::Text,
     };
     runtime::run(async {
+        let nodes = match args.check {
+            true => Some(Nodes::ask(&client).await?),
+            false => None,
+        };
         let Some(mut reader) = AuditReader::open(client.clone(), filter, form).await? else {
             return Err(CliError::failed_with_tip(
                 "this cluster has no audit log",
@@ -82,13 +86,13 @@ pub fn run(args: AuditArgs) -> Result {
         while let Some(lines) = reader.next_lines().await? {
             print(&lines)?;
         }
-        if args.check {
-            return check(&client, &reader, args.format).await;
+        if let Some(nodes) = nodes {
+            return check(nodes, &reader, args.format);
         }
         if reader.count == 0 && form == Form::Text {
             note("No record matches.");
         }
-        if !reader.continuity.gaps().is_empty() {
+        if !reader.gaps().is_empty() {
             note(
                 "warning: records can be missing in this period; 'klamm audit --check' names the gaps",
             );
@@ -97,7 +101,7 @@ pub fn run(args: AuditArgs) -> Result {
     })
 }
 
-async fn check(client: &Client, reader: &AuditReader, format: Format) -> Result {
+fn check(nodes: Nodes, reader: &AuditReader, format: Format) -> Result {
     let periods = reader.continuity.periods();
     let mut check = Check {
         records: reader.count,
@@ -108,11 +112,9 @@ async fn check(client: &Client, reader: &AuditReader, format: Format) -> Result 
                 last_record,
             })
             .collect(),
-        gaps: reader.continuity.gaps(),
+        gaps: reader.gaps(),
     };
-    check
-        .gaps
-        .extend(open_ends(client, &reader.continuity).await?);
+    check.gaps.extend(nodes.gaps(reader));
     format.print(&check, || {
         let periods = check.nodes.iter().map(|it| {
             let [first, last] = [it.first_record, it.last_record].map(times::shown);

@@ -232,7 +232,7 @@ fn refusal_tip(code: ErrorCode) -> Option<&'static str> {
         }
         TopicDeletionDisabled => "set delete.topic.enable=true on the brokers",
         PolicyViolation => {
-            "'klamm config describe --topic TOPIC --all' shows the configuration of the topic, and 'klamm link list' the links, whose mirrors are read-only"
+            "'klamm config describe --topic TOPIC --all' shows the configuration of the topic, and 'klamm link list' the links, whose mirrors are read-only; with audit.required, 'klamm cluster status' shows whether the audit log refuses changes"
         }
         _ => return None,
     })

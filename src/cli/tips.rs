@@ -181,6 +181,9 @@ pub fn of_tls(reason: &str) -> Option<&'static str> {
 /// The command with which an administrator grants the missing right.
 fn right(code: ErrorCode, subject: &str, command: &str, user: &str) -> Option<String> {
     let (operation, resource) = match code {
+        ErrorCode::TopicAuthorizationFailed if subject.starts_with("fetching ") => {
+            ("read", topic_in(subject))
+        }
         ErrorCode::TopicAuthorizationFailed => (on_topic(command), topic_in(subject)),
         ErrorCode::GroupAuthorizationFailed => {
             let group = after(subject, "group ").unwrap_or("GROUP");

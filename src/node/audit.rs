@@ -107,7 +107,7 @@ impl Audit {
             self.set_concern(AUDIT_TOPIC, match delay {
                 _ if is_taken => Some(Concern {
                     problem: format!("The audit log of node {id} waits in its buffer, because a topic of a user has the name {AUDIT}."),
-                    advice: format!("Move the applications and the records of that topic to another name, with `klamm topic copy`. Then delete {AUDIT}."),
+                    advice: format!("Move the applications and the records of that topic to another name, with `klamm topic copy`. Then run `klamm topic delete {AUDIT} --force`."),
                 }),
                 Some((_, why)) => Some(Concern {
                     problem: format!("The audit log of node {id} waits in its buffer: {why}."),
@@ -131,7 +131,10 @@ impl Audit {
     fn set_concern(&self, kind: &'static str, concern: Option<Concern>) {
         let concerns = self.broker.concerns();
         match concern {
-            Some(concern) => {
+            Some(mut concern) => {
+                if self.log.config.is_required {
+                    concern.advice += " Because of audit.required, changes fail with POLICY_VIOLATION while the node cannot record them.";
+                }
                 let problem = concern.problem.clone();
                 if concerns.raise(kind, "", concern) {
                     warn!("{problem}");

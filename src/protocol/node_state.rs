@@ -68,6 +68,10 @@ fields! {
         hides_topics: bool,
         concerns: Vec<NodeConcern>,
         leaderless: Vec<DescribedLog>,
+        [tag 0] has_audit_log: bool,
+        /// How many audit records this process has written, and how many of them are in the topic.
+        [tag 1] audit_written: i64,
+        [tag 2] audit_copied: i64,
     }
 }
 

@@ -201,6 +201,8 @@ fields! {
         [tag 0] previous_secret: StrBytes,
         /// The node is secured by keys of its configuration, which a new node needs, too.
         [tag 1] needs_configuration: bool,
+        /// The configs of the audit log that a new node needs, each as `key=value`.
+        [tag 2] audit_configs: Vec<StrBytes>,
     }
 }
 

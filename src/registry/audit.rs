@@ -15,7 +15,14 @@ pub fn resources_of(records: &[Record]) -> Vec<Resource> {
             }
             Record::DeleteSubject(subject, _) => (subject, "soft-delete all versions".into()),
             Record::ClearSubject(scope) => (scope, "forget the soft-deleted versions".into()),
-            Record::Config(scope, Some(_)) => (scope, "set the config".into()),
+            // Its rules and metadata can have secrets.
+            Record::Config(scope, Some(config)) => {
+                let level = config.compatibility_level.as_deref().unwrap_or("unset");
+                (
+                    scope,
+                    format!("set the config, with the compatibility {level}"),
+                )
+            }
             Record::Config(scope, None) => (scope, "delete the config".into()),
             Record::Mode(scope, Some(mode)) => (scope, format!("set the mode {mode:?}")),
             Record::Mode(scope, None) => (scope, "delete the mode".into()),

@@ -7,9 +7,11 @@ use klamm_base::audit::topic::CREATION_TAG;
 
 use super::records::{ON, wait_for};
 use super::{launch, login, terminal};
+use crate::bucket::Directory;
 use crate::cli::terminal::Terminal;
 use crate::support::everyday::{batch, error, topic_name};
 use crate::support::process::Launch;
+use crate::support::waiting::eventually;
 use crate::support::{Client, TestNode};
 
 #[test]
@@ -109,10 +111,56 @@ fn log_is_not_turned_off_by_accident_and_the_time_without_it_is_a_gap() {
     broker.start_with(&["audit.enable=false"]);
     broker.wait_until_it_says("its buffer is deleted");
     assert!(!data.path().join("audit-buffer").exists());
-    let check = at.run("audit --check");
+    let now =
+        klamm_client::times::shown(std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64);
+    let gaps = |expected| {
+        let check = at.run(&format!("audit --check --since {now}"));
+        let is_named = check.stdout.contains(expected);
+        assert!(check.code == Some(1) && is_named, "{}", check.stdout);
+    };
+    gaps("has its audit log off");
+    broker.stop();
+    broker.start_with(&ON);
+    at.ok("topic create t");
+    wait_for(
+        &at,
+        "",
+        &["User:ANONYMOUS change Success CreateTopics topic:t"],
+    );
+    gaps("started without its audit log");
+}
+
+#[test]
+fn restore_names_its_source_and_does_not_bypass_the_rule_for_the_log() {
+    let bucket = Directory::new();
+    let broker = launch(&[&bucket.setting(), "audit.access.topics=*"]).start();
+    let (at, admin, ann) = (terminal(broker.bootstrap()), login("admin"), login("ann"));
+    at.ok(&format!("topic create salaries {admin}"));
+    at.ok(&format!("acl allow ann all '*' --cluster {admin}"));
+    wait_for(&at, &admin, &["node Success Start"]);
+    eventually("a restore point", || {
+        (at.run(&format!("backup now {admin}")).code == Some(0)).then_some(())
+    });
+    at.fails(
+        1,
+        &format!("topic restore __audit --as peek {ann}"),
+        &["allows reading"],
+    );
+    at.ok(&format!("topic restore __audit --as earlier {admin}"));
+    at.ok(&format!("topic restore salaries --as copy {ann}"));
+    wait_for(
+        &at,
+        &admin,
+        &["User:ann change Success RestoreTopic topic:copy topic:salaries"],
+    );
+}
+
+#[test]
+fn command_for_a_new_node_has_the_configs_of_the_log() {
+    let node = TestNode::start(&[ON[0], ON[1], "audit.access.topics=hr-*"]);
+    let command = Terminal::at(&node).ok("cluster token");
     assert!(
-        check.code == Some(1) && check.stdout.contains("started without its audit log"),
-        "{}",
-        check.stdout
+        command.contains("audit.enable=true") && command.contains("'audit.access.topics=hr-*'"),
+        "{command}"
     );
 }

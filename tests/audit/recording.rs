@@ -15,7 +15,9 @@ use crate::support::process::Launch;
 fn logins_changes_denials_and_access_are_recorded() {
     let broker = launch(&["audit.access.topics=sal*"]).in_memory().start();
     let (at, admin, ann) = (terminal(broker.bootstrap()), login("admin"), login("ann"));
-    at.ok(&format!("topic create salaries other {admin}"));
+    at.ok(&format!(
+        "topic create salaries other --config flush=on-ack {admin}"
+    ));
     at.ok(&format!("acl allow ann read salaries {admin}"));
     for topic in ["salaries", "other"] {
         at.ok_with("hunter2\n", &format!("produce {topic} {admin}"));
@@ -105,6 +107,11 @@ fn logins_changes_denials_and_access_are_recorded() {
             .lines()
             .skip(1)
             .all(|line| line.contains(" ann "))
+    );
+    let salaries = shown("--topic salaries");
+    assert!(
+        salaries.contains("topic salaries: flush=on-ack") && !salaries.contains("other"),
+        "{salaries}"
     );
     assert!(shown("--check").contains("There is no gap"));
 }

@@ -74,7 +74,7 @@ fn the_temporary_copy_of_a_secured_cluster_is_secured() {
     let original = Served::start(
         &at,
         &format!(
-            "--listen 127.0.0.1:0 --secure --data data --set super.users=User:admin;User:root --set {}",
+            "--listen 127.0.0.1:0 --secure --data data --set super.users=User:admin;User:root --set audit.enable=true --set audit.access.topics=news --set audit.buffer.bytes=1MiB --set {}",
             directory.setting()
         ),
     );

@@ -251,7 +251,14 @@ fn topic_is_deleted_and_recorded_on_a_full_disk_although_the_audit_log_is_requir
     client.make_topic("t");
     write_until_rejected(&mut client, "t", 0);
     disk.fill();
+    let at = Terminal::of(broker.bootstrap());
+    // More than fits into the last block of the topic.
+    for _ in 0..100 {
+        client.delete_records("unknown", 1).unwrap_err();
+    }
+    let check = at.run("audit --check").stdout;
+    assert!(check.contains("has not copied"), "{check}");
     assert_eq!(client.delete_topic("t"), None);
     let deleted = "User:ANONYMOUS change Success DeleteTopics topic:t";
-    wait_for(&Terminal::of(broker.bootstrap()), "", &[deleted]);
+    wait_for(&at, "", &[deleted]);
 }

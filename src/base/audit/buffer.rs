@@ -34,7 +34,7 @@ const RECORD_MAX: usize = 1 << 20;
 pub struct Chunk {
     pub records: Vec<(TimestampMs, Bytes)>,
     end: u64,
-    last: Option<LastStop>,
+    pub(super) last: Option<LastStop>,
 }
 
 pub(super) struct Buffer {

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -52,6 +52,10 @@ pub struct AuditLog {
     writer: Mutex<Writer>,
     /// Set from an error or a timeout until the next successful write. Changes do not wait then.
     has_failed: AtomicBool,
+    incarnation: Uuid,
+    /// The last sequence numbers of this process in the buffer, and in the topic.
+    written: AtomicU64,
+    copied: AtomicU64,
     /// Wakes the task that calls [`Self::write`].
     pub queued: Notify,
     /// The same, and it should not wait for more records.
@@ -123,6 +127,9 @@ impl AuditLog {
                 capacity,
             )),
             has_failed: AtomicBool::new(false),
+            incarnation,
+            written: AtomicU64::new(0),
+            copied: AtomicU64::new(0),
             queued: Notify::new(),
             urgent: Notify::new(),
         };
@@ -280,6 +287,7 @@ impl AuditLog {
             result = written.map(|had_room| self.finish(groups.drain(..count).zip(had_room)));
         }
         self.has_failed.store(result.is_err(), Relaxed);
+        self.written.store(writer.sequence(), Relaxed);
         self.metrics.audit.buffered.store(writer.used(), Relaxed);
         if result.is_err() {
             let mut queue = self.queue.lock();
@@ -316,6 +324,9 @@ impl AuditLog {
 
     /// The topic has these records. Blocks on the disk.
     pub fn copied(&self, chunk: &Chunk) -> io::Result<()> {
+        if let Some(last) = chunk.last.filter(|it| it.incarnation == self.incarnation) {
+            self.copied.store(last.sequence, Relaxed);
+        }
         let mut writer = self.writer.lock();
         writer.buffer()?.free(chunk)?;
         self.metrics.audit.buffered.store(writer.used(), Relaxed);
@@ -324,6 +335,11 @@ impl AuditLog {
             tracing::debug!(%error, "cannot apply audit.buffer.bytes yet");
         }
         Ok(())
+    }
+
+    /// How many records of this process the buffer has got, and how many of them the topic.
+    pub fn progress(&self) -> (u64, u64) {
+        (self.written.load(Relaxed), self.copied.load(Relaxed))
     }
 
     /// Whether the topic has all records so far, except for the current sums.

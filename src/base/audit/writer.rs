@@ -69,6 +69,10 @@ impl Writer {
         Ok(self.buffer.insert(buffer))
     }
 
+    pub fn sequence(&self) -> u64 {
+        self.sequence
+    }
+
     pub fn used(&self) -> u64 {
         self.buffer.as_ref().map_or(0, Buffer::used)
     }

@@ -3,8 +3,8 @@
 //! The setting is wrong, so its key may be misspelt, or the line may be the middle of a value. A
 //! value is therefore shown only if its key is known to be public.
 
-use super::check::HIDDEN;
-use super::def::BROKER;
+use super::check::{HIDDEN, without_url_secrets};
+use super::def::{BROKER, CLIENT_METRICS, GROUP, TOPIC};
 use super::key::{Key, Type};
 use super::listener_keys::find;
 
@@ -37,6 +37,18 @@ pub fn shown(setting: &str) -> String {
     match public_part(setting) {
         Some(length) => format!("{}{HIDDEN}", &setting[..length]),
         None => setting.to_owned(),
+    }
+}
+
+/// The same for a config of a node, a topic, a group or a subscription to metrics.
+pub fn shown_config(name: &str, value: &str) -> String {
+    let setting = format!("{name}={}", without_url_secrets(value));
+    let mut keys = [&TOPIC, &GROUP, &CLIENT_METRICS]
+        .into_iter()
+        .filter_map(|it| it.find(name));
+    match keys.any(|key| key.value_type != Type::Password) {
+        true => setting,
+        false => shown(&setting),
     }
 }
 

@@ -41,6 +41,7 @@ pub struct Report {
     pub former_topics: Vec<String>,
     pub former_time: Option<TimestampMs>,
     pub is_secured: bool,
+    has_audit_log: bool,
     /// The defaults for the cluster that the original nodes had in their configuration, as `key=value`.
     pub node_settings: BTreeSet<String>,
     pub users: usize,
@@ -165,6 +166,7 @@ impl Report {
                 .collect(),
             former_time: plan.former.as_ref().map(|(time, _)| *time),
             is_secured: plan.protection().is_secured(),
+            has_audit_log: plan.protection().has_audit_log(),
             users: users.len(),
             acls: image.access().acls().count(),
             links: image
@@ -417,6 +419,9 @@ impl Report {
         if self.is_secured {
             text += "   The cluster was secured, so the node needs the same security keys. If it used --secure, add\n   \
                      --secure --secret-file FILE. With another secret than the former one, clients need a new ca.pem.\n";
+        }
+        if self.has_audit_log {
+            text += "   It had an audit log, so the node needs audit.enable=true and its other audit configs.\n";
         }
         text += "2. If the original cluster is stopped for good, run `klamm backup take-over`. Until then, this\n   \
                  cluster only reads the bucket, and its new records have no backup.\n\

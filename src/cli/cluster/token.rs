@@ -12,6 +12,7 @@ use crate::error::{CliError, Result};
 use crate::files;
 use crate::output::{Format, note};
 use klamm_base::ErrorCode;
+use klamm_base::words::quoted;
 use klamm_client::Client;
 use klamm_network::connection::Address;
 use klamm_network::peer::own_address::is_loopback;
@@ -73,7 +74,12 @@ impl Token {
             let text = || format!("Wrote a new secret and the current one to {path}.\n{steps}");
             return format.print(&serde_json::json!({ "file": path }), text);
         }
-        let answer = answer(&address, &token.secret, self.to.as_deref(), security);
+        let mut answer = answer(&address, &token.secret, self.to.as_deref(), security);
+        let options = token
+            .audit_configs
+            .iter()
+            .map(|it| format!(" --set {}", quoted(it)));
+        answer.command.extend(options);
         format.print(&answer, || format!("{}\n", answer.command))?;
         if answer.command.contains(&*token.secret) && !format.is_json() {
             note(

@@ -34,6 +34,7 @@ use super::error::CliError;
 use super::output::{self, note};
 use super::startup::kafka_variables::SWITCH;
 use super::{files, private};
+use klamm_base::config::def::audit::AUDIT_ENABLE;
 use klamm_base::config::listeners::Listener;
 use klamm_base::config::protection::Protection;
 use klamm_base::config::{BrokerConfig, render};
@@ -212,10 +213,15 @@ pub fn run(mut args: ServeArgs) -> ExitCode {
         Ok(copy) => copy,
         Err(error) => return failed(&error),
     };
-    if let Some(rights) = copy.as_ref().and_then(Copy::rights) {
-        args.secure |= !Protection::of(&configuration.settings).is_secured();
-        // Later values win.
-        args.set.splice(..0, rights);
+    if let Some(copy) = &copy {
+        if let Some(rights) = copy.rights() {
+            args.secure |= !Protection::of(&configuration.settings).is_secured();
+            // Later values win.
+            args.set.splice(..0, rights);
+        }
+        // Its audit log would be deleted with it, so it need not have that of its original.
+        args.set
+            .push(format!("{AUDIT_ENABLE}={}", config.audit.is_enabled));
         configuration = match configuration::read(&args) {
             Ok(configuration) => configuration,
             Err(problem) => return wrong(problem),

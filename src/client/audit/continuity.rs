@@ -16,8 +16,11 @@ pub struct Continuity {
     pub(super) begins_late: bool,
     /// The processes of each node, in the order of their first records.
     nodes: BTreeMap<BrokerId, Vec<Process>>,
-    reported: Vec<String>,
+    reported: Vec<Gap>,
 }
+
+/// The end of the period in which records can be missing, and a sentence about it.
+type Gap = (TimestampMs, String);
 
 struct Process {
     incarnation: Uuid,
@@ -25,6 +28,8 @@ struct Process {
     ranges: BTreeMap<u64, (u64, TimestampMs, TimestampMs)>,
     /// Set by the record of its start.
     last_stop: Option<Option<LastStop>>,
+    /// Its only record says that the log is off.
+    is_off: bool,
 }
 
 impl Process {
@@ -75,38 +80,32 @@ impl Continuity {
                 incarnation,
                 ranges: BTreeMap::new(),
                 last_stop: None,
+                is_off: false,
             }),
         };
         if !process.add(sequence, line.time) {
             return false;
         }
-        let time = || shown(line.time);
         match &*line.api.operation {
             _ if !line.is(Class::Node) => {}
             operations::START => {
                 process.last_stop = Some(line.unmapped.last_stop);
-                if !line.unmapped.is_enabled {
-                    self.reported.push(format!(
-                        "Node {node} started without its audit log at {}.",
-                        time()
-                    ));
-                }
+                process.is_off = !line.unmapped.is_enabled;
             }
-            operations::DROP => self.reported.push(format!(
-                "Node {node} dropped {} between {} and {}.",
-                records(line.count.unwrap_or(0)),
-                shown(line.start_time),
-                time()
-            )),
+            operations::DROP => {
+                let count = records(line.count.unwrap_or(0));
+                let [from, until] = [line.start_time, line.time].map(shown);
+                let text = format!("Node {node} dropped {count} between {from} and {until}.");
+                self.reported.push((line.time, text));
+            }
             _ => {}
         }
         true
     }
 
-    pub(super) fn add_unreadable(&mut self, offset: i64) {
-        self.reported.push(format!(
-            "The record at offset {offset} is not a record of the audit log."
-        ));
+    pub(super) fn add_unreadable(&mut self, offset: i64, time: TimestampMs) {
+        let text = format!("The record at offset {offset} is not a record of the audit log.");
+        self.reported.push((time, text));
     }
 
     /// Each node with the times of its first and its last record.
@@ -116,31 +115,52 @@ impl Continuity {
             .map(|(node, all)| (*node, all[0].first_time(), all[all.len() - 1].end().1))
     }
 
-    /// A sentence for each loss that the records show.
-    pub fn gaps(&self) -> Vec<String> {
+    /// A sentence for each loss that the records show, unless its period has ended before `since`.
+    pub fn gaps(&self, since: Option<TimestampMs>) -> Vec<String> {
         let mut gaps = self.reported.clone();
         for (node, processes) in &self.nodes {
             for (index, process) in processes.iter().enumerate() {
                 let is_cut_off = index == 0 && self.begins_late;
-                let mut previous = None;
-                for (first, (last, from, until)) in &process.ranges {
-                    let (expected, after) =
-                        previous.unwrap_or((if is_cut_off { *first } else { 1 }, None));
-                    if *first > expected {
-                        let after = after.map_or("its start".into(), shown);
-                        gaps.push(format!(
-                            "The log lacks {} of node {node} between {after} and {}.",
-                            records(first - expected),
-                            shown(*from)
-                        ));
-                    }
-                    previous = Some((last + 1, Some(*until)));
+                let (earlier, later) = processes.split_at(index);
+                gaps.extend(gaps_within(*node, process, is_cut_off));
+                if earlier.last().is_some_and(|it| it.is_off) {
+                    continue;
                 }
-                gaps.extend(gaps_before(*node, process, &processes[..index], is_cut_off));
+                gaps.extend(gaps_before(*node, process, earlier, is_cut_off));
+                if process.is_off {
+                    let began = shown(process.first_time());
+                    let text = format!("Node {node} started without its audit log at {began}");
+                    let next = later.iter().find(|it| !it.is_off);
+                    gaps.push(match next.map(Process::first_time) {
+                        Some(end) => (end, format!("{text}, and with it at {}.", shown(end))),
+                        None => (TimestampMs::MAX, format!("{text}.")),
+                    });
+                }
             }
         }
-        gaps
+        gaps.retain(|(end, _)| since.is_none_or(|since| *end >= since));
+        gaps.into_iter().map(|(_, text)| text).collect()
     }
+}
+
+fn gaps_within(node: BrokerId, process: &Process, is_cut_off: bool) -> Vec<Gap> {
+    let (mut gaps, mut previous) = (Vec::new(), None);
+    for (first, (last, from, until)) in &process.ranges {
+        let (expected, after) = previous.unwrap_or((if is_cut_off { *first } else { 1 }, None));
+        if *first > expected {
+            let (count, after) = (
+                records(first - expected),
+                after.map_or("its start".into(), shown),
+            );
+            let text = format!(
+                "The log lacks {count} of node {node} between {after} and {}.",
+                shown(*from)
+            );
+            gaps.push((*from, text));
+        }
+        previous = Some((last + 1, Some(*until)));
+    }
+    gaps
 }
 
 /// Compares what a process has found on its disk with the records of its predecessors.
@@ -149,21 +169,28 @@ fn gaps_before(
     process: &Process,
     earlier: &[Process],
     is_cut_off: bool,
-) -> Vec<String> {
+) -> Vec<Gap> {
     let (mut gaps, started) = (Vec::new(), shown(process.first_time()));
     match (process.last_stop, earlier.last()) {
         (None, _) | (Some(None), None) => {}
-        (Some(None), Some(previous)) => gaps.push(format!(
-            "Node {node} has no records between {} and {started}: its disk is new, or its audit log was off.",
-            shown(previous.end().1)
-        )),
+        (Some(None), Some(previous)) => {
+            let after = shown(previous.end().1);
+            gaps.push(format!(
+                "Node {node} started at {started} with a new disk, so records after {after} can be missing."
+            ));
+        }
         (Some(Some(stop)), previous) => {
-            let known = earlier.iter().rfind(|it| it.incarnation == stop.incarnation);
+            let is_same = |it: &&Process| it.incarnation == stop.incarnation;
+            let known = earlier.iter().rfind(is_same);
             let seen = known.map_or(0, |it| it.end().0);
             if seen < stop.sequence && !is_cut_off {
-                gaps.push(format!("The log lacks {} of node {node} before its start at {started}.", records(stop.sequence - seen)));
+                let count = records(stop.sequence - seen);
+                gaps.push(format!(
+                    "The log lacks {count} of node {node} before its start at {started}."
+                ));
             }
-            let is_outdated = seen > stop.sequence || known.is_some() && previous.is_some_and(|it| it.incarnation != stop.incarnation);
+            let is_outdated =
+                seen > stop.sequence || known.is_some() && previous.filter(is_same).is_none();
             if !stop.is_clean || is_outdated {
                 gaps.push(format!(
                     "Node {node} did not stop cleanly before its start at {started}, so its last records and counts can be missing."
@@ -171,7 +198,8 @@ fn gaps_before(
             }
         }
     }
-    gaps
+    let dated = |text| (process.first_time(), text);
+    gaps.into_iter().map(dated).collect()
 }
 
 #[cfg(test)]
@@ -195,7 +223,7 @@ mod tests {
             .unwrap();
             continuity.add(line.id().unwrap(), &line)
         });
-        (new.count(), continuity.gaps())
+        (new.count(), continuity.gaps(None))
     }
 
     fn stop(sequence: u64, is_clean: bool) -> Value {
@@ -227,6 +255,27 @@ mod tests {
     }
 
     #[test]
+    fn gap_counts_in_every_period_that_it_reaches() {
+        let mut continuity = Continuity::default();
+        let mut gaps_after_start = |time: i64, is_on: bool, since| {
+            let line: Line = serde_json::from_value(json!({
+                "time": time,
+                "metadata": {"uid": format!("1.{time:032x}.1"), "event_code": "node"},
+                "api": {"operation": "Start"},
+                "unmapped": {"audit.enable": is_on},
+            }))
+            .unwrap();
+            continuity.add(line.id().unwrap(), &line);
+            continuity.gaps(Some(since)).len()
+        };
+        assert_eq!(gaps_after_start(10, false, 15), 1);
+        assert_eq!(gaps_after_start(20, false, 0), 1);
+        assert_eq!(gaps_after_start(30, true, 25), 1);
+        assert_eq!(gaps_after_start(30, true, 35), 0);
+        assert_eq!(gaps_after_start(40, true, 35), 1);
+    }
+
+    #[test]
     fn every_loss_is_one_gap() {
         for (records, last_stop, gap) in [
             (
@@ -246,7 +295,7 @@ mod tests {
             ),
             (&[(2, 1)], stop(2, true), "lacks 2 records"),
             (&[(1, 1), (2, 1)], stop(1, false), "did not stop cleanly"),
-            (&[(1, 1), (3, 1)], json!(null), "its disk is new"),
+            (&[(1, 1), (3, 1)], json!(null), "with a new disk"),
             (
                 &[(1, 1), (1, 2), (2, 1)],
                 stop(1, true),

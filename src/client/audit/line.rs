@@ -85,14 +85,6 @@ impl Line {
     pub fn passes(&self, filter: &Filter) -> bool {
         let is_refusal =
             self.is(Class::Denial) || self.is(Class::Login) && self.status_id == FAILED;
-        // The resource of an ACL can be a prefix.
-        let names = |topic: &String, it: &Resource| {
-            it.kind == "topic"
-                && it
-                    .name
-                    .strip_suffix('*')
-                    .map_or(it.name == *topic, |prefix| topic.starts_with(prefix))
-        };
         filter.since.is_none_or(|since| self.time >= since)
             && filter
                 .principal
@@ -101,8 +93,23 @@ impl Line {
             && filter
                 .topic
                 .as_ref()
-                .is_none_or(|topic| self.resources.iter().any(|it| names(topic, it)))
+                .is_none_or(|topic| self.resources.iter().any(|it| it.is_topic(topic)))
             && (is_refusal || !filter.is_denied)
+    }
+
+    pub fn drop_other_topics(&mut self, filter: &Filter) {
+        if let Some(topic) = &filter.topic {
+            self.resources
+                .retain(|it| it.kind != "topic" || it.is_topic(topic));
+        }
+    }
+}
+
+impl Resource {
+    /// The resource of an ACL can be a prefix.
+    fn is_topic(&self, topic: &str) -> bool {
+        let prefix = self.name.strip_suffix('*');
+        self.kind == "topic" && prefix.map_or(self.name == topic, |it| topic.starts_with(it))
     }
 }
 
@@ -157,6 +164,8 @@ impl Display for Line {
             } else {
                 ""
             };
+            // The defaults of nodes, and those of the registry.
+            let name = if name.is_empty() { "(default)" } else { name };
             let details = [&data.change, &data.error, rule, &self.status_detail];
             write(
                 result(&data.error),

@@ -3,7 +3,7 @@
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 
-use hashbrown::HashSet;
+use foldhash::HashSet;
 
 use klamm_base::metadata::access::principals::GROUP;
 

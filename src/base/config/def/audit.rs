@@ -26,6 +26,21 @@ keys! {
 }
 
 impl AuditConfig {
+    /// The configs without which a cluster of such nodes admits no other one.
+    pub fn for_new_nodes(&self) -> impl Iterator<Item = String> + use<> {
+        let topics = self.access_topics.join(",");
+        let configs = [
+            Some(format!("{AUDIT_ENABLE}=true")),
+            self.is_required.then(|| "audit.required=true".into()),
+            (!topics.is_empty()).then(|| format!("audit.access.topics={topics}")),
+        ];
+        self.is_enabled
+            .then_some(configs)
+            .into_iter()
+            .flatten()
+            .flatten()
+    }
+
     pub fn records_access_to(&self, topic: &str) -> bool {
         self.access_topics
             .iter()

@@ -179,7 +179,11 @@ impl Protection {
 
     /// Whether a later start, or another node, could lose something against it.
     pub fn is_worth_keeping(&self) -> bool {
-        self.is_secured() || guards::has_audit_log(&self.node)
+        self.is_secured() || self.has_audit_log()
+    }
+
+    pub fn has_audit_log(&self) -> bool {
+        guards::has_audit_log(&self.node)
     }
 
     /// The configs that give the users of a node with an authorizer the rights that they have on this one.

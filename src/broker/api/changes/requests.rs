@@ -9,13 +9,14 @@ use crate::api::audit::{OpenChange, error_name};
 use crate::api::authorization::CLUSTER_NAME;
 use crate::api::table::requests::*;
 use klamm_base::audit::Resource;
-use klamm_base::config::check::without_url_secrets;
 use klamm_base::config::secrets;
 use klamm_base::metadata::access::AclOperation::{
     Alter, AlterConfigs, Create, CreateTokens, Delete, Read,
 };
 use klamm_base::metadata::access::AclResourceType::{Cluster, Group, Topic, User};
-use klamm_base::metadata::access::{AclOperation, AclPermission, AclResourceType, PatternType};
+use klamm_base::metadata::access::{
+    AclOperation, AclPermission, AclResourceType, PatternType, ScramMechanism,
+};
 use klamm_base::metadata::{ResourceType, uuid64};
 use klamm_protocol::{ApiRequest, backup, balance, links};
 
@@ -54,8 +55,11 @@ macro_rules! changes {
 
 changes! {
     CreateTopicsRequest, |asked, changed| for topic in asked.topics.iter().filter(|_| !asked.validate_only) {
-        let configs = topic.configs.iter().map(|it| setting(&it.name, it.value.as_deref()));
-        changed.add_with(Create, Topic, &topic.name, &joined(configs));
+        // So many fit into one text of a record.
+        for some in topic.configs.chunks(4).chain(topic.configs.is_empty().then_some(&[][..])) {
+            let configs = some.iter().map(|it| setting(&it.name, it.value.as_deref()));
+            changed.add_with(Create, Topic, &topic.name, &joined(configs));
+        }
     }, [topics => name];
     CreatePartitionsRequest, |asked, changed| for topic in asked.topics.iter().filter(|_| !asked.validate_only) {
         changed.add_with(Alter, Topic, &topic.name, &format!("{} partitions", topic.count));
@@ -121,8 +125,8 @@ changes! {
     DeleteShareGroupStateRequest, |asked, changed| changed.add("group", &asked.group_id, "");
 
     AlterUserScramCredentialsRequest, |asked, changed| {
-        asked.deletions.iter().for_each(|it| changed.add("user", &it.name, "delete a password"));
-        asked.upsertions.iter().for_each(|it| changed.add("user", &it.name, "set a password"));
+        asked.deletions.iter().for_each(|it| changed.add("user", &it.name, &format!("delete {}", password(it.mechanism))));
+        asked.upsertions.iter().for_each(|it| changed.add("user", &it.name, &format!("set {}", password(it.mechanism))));
     }, [results => user];
     CreateDelegationTokenRequest, |asked, changed| match asked.owner_principal_name.as_deref() {
         Some(owner) if !owner.is_empty() && owner != changed.session.principal().name() => {
@@ -176,13 +180,19 @@ changes! {
     RestoreTopicRequest, |asked, changed| if !asked.is_dry_run {
         let replaces = if asked.replaces { ", replacing it" } else { "" };
         changed.add("topic", &asked.name, &format!("from {}{replaces}", asked.source));
+        if asked.source != asked.name {
+            changed.add("topic", &asked.source, &format!("as {}", asked.name));
+        }
     };
 }
 
 fn setting(key: &str, value: Option<&str>) -> String {
-    value.map_or(key.to_owned(), |value| {
-        secrets::shown(&format!("{key}={}", without_url_secrets(value)))
-    })
+    value.map_or(key.to_owned(), |value| secrets::shown_config(key, value))
+}
+
+fn password(mechanism: i8) -> String {
+    let name = ScramMechanism::from_code(mechanism).map_or("?", ScramMechanism::name);
+    format!("the password for {name}")
 }
 
 impl Changed<'_> {

@@ -70,9 +70,13 @@ fn describe(broker: &Broker, identity: DescribeNodeResponse) -> DescribeNodeResp
         high_watermark: log.high_watermark,
         is_damaged: log.end.is_damaged,
     });
+    let (written, copied) = broker.audit.as_ref().map_or((0, 0), |it| it.progress());
     DescribeNodeResponse {
         concerns: concerns.collect(),
         leaderless: logs.collect(),
+        has_audit_log: broker.audit.is_some(),
+        audit_written: written as i64,
+        audit_copied: copied as i64,
         ..identity
     }
 }

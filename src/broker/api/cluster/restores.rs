@@ -2,12 +2,13 @@
 //! bucket.
 //!
 //! A restore under another name could bypass the ACLs of a topic. So it needs ALTER on the cluster, with which
-//! the client could change those ACLs anyway.
+//! the client could change those ACLs anyway. The audit log names both topics.
 
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::restores::Restores;
-use klamm_base::metadata::access::AclOperation::{Create, Delete};
+use klamm_base::audit::topic::AUDIT;
+use klamm_base::metadata::access::AclOperation::{Create, Delete, Read};
 use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_protocol::restores::{
@@ -33,6 +34,10 @@ pub mod begin {
             Ok(restores)
         });
         let begun = match admitted {
+            Ok(_) if request.source == AUDIT && !cx.session.may(Read, Topic, AUDIT) => {
+                let why = format!("A restore of {AUDIT} needs a rule that allows reading it.");
+                return Reply::Now(refused(ApiError::new(ErrorCode::PolicyViolation, why)));
+            }
             Ok(restores) => restores.begin(cx.session.controller(), request),
             Err(code) => return Reply::Now(refused(code.into())),
         };

@@ -44,6 +44,12 @@ pub fn handle(cx: &Context, _: JoinTokenRequest) -> Reply<JoinTokenResponse> {
                     secret: text(&secrets.current),
                     previous_secret: secrets.previous.as_ref().map(text).unwrap_or_default(),
                     needs_configuration: needs_configuration(&broker),
+                    audit_configs: broker
+                        .config()
+                        .audit
+                        .for_new_nodes()
+                        .map(StrBytes::from_string)
+                        .collect(),
                     ..Default::default()
                 }
             }

@@ -36,7 +36,7 @@ fn objection(node: &Protection, others: &[Protection]) -> Result<(), String> {
         [] => Ok(()),
         losses => Err(format!(
             "this node would be more open than the other nodes, and would open the whole cluster: {}\n \
-             = help: give it the security keys of the other nodes with --config FILE, or --secure if they were created with it\n \
+             = help: give it the security keys of the other nodes with --config FILE or --set KEY=VALUE, and --secure if they were created with it\n \
              = help: to open the cluster on purpose, start this node once with --set {DOWNGRADE}=true",
             listed(losses)
         )),

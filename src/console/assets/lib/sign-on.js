@@ -82,7 +82,12 @@ async function spend(old) {
   if (ownLogin()?.renewals !== old.renewals) return false;
   const answer = await call({ step: "renew", refresh_token: old.refreshToken });
   // Without a usable ID token, the new refresh token must still replace the spent one.
-  const deferred = { ...old, refreshToken: answer.refresh_token, failure: answer.reason, retryAt: Date.now() + PAUSE_MS };
+  const deferred = {
+    ...old,
+    refreshToken: answer.refresh_token,
+    failure: answer.reason,
+    retryAt: Date.now() + PAUSE_MS,
+  };
   keepRenewal(old, answer.outcome === "deferred" ? deferred : loginOf(answer));
   return true;
 }
