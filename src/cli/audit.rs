@@ -16,7 +16,7 @@ use klamm_client::times;
 
 #[derive(Args)]
 #[command(
-    after_help = "Shows the oldest record first. With --output json, each line is one record in OCSF. Reading needs a super user, or the right to read __audit by its whole name; --check also needs the right to describe the cluster.
+    after_help = "Shows the records in the order in which the nodes have copied them to the log. With --output json, each line is one record in OCSF. Reading needs a super user, or the right to read __audit by its whole name; --check also needs the right to describe the cluster.
 
 Examples:
   klamm audit --since 1d --principal ann

@@ -92,7 +92,7 @@ impl Audit {
             metrics.is_buffer_failing.store(error.is_some(), Relaxed);
             self.set_concern(AUDIT_BUFFER, error.map(|error| Concern {
                 problem: format!("Node {id} cannot write the buffer of its audit log: {error}."),
-                advice: "Repair its first log directory, or free audit.buffer.bytes on that disk. The node keeps some records in memory, and tries again by itself.".into(),
+                advice: "Repair its first log directory, or free twice audit.buffer.bytes on that disk. The node keeps some records in memory, and tries again by itself.".into(),
             }));
 
             let delay = self

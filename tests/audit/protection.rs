@@ -164,3 +164,28 @@ fn command_for_a_new_node_has_the_configs_of_the_log() {
         "{command}"
     );
 }
+
+#[test]
+fn one_node_neither_shortens_the_log_nor_records_less() {
+    let mut nodes = Launch::with(&[ON[0], ON[1], "audit.access.topics=a"]).start_cluster(3);
+    let at = terminal(nodes[0].bootstrap());
+    nodes[2].stop();
+    nodes[2].start_with(&[
+        "audit.retention.ms=1h",
+        "audit.access.topics=b",
+        "security.downgrade.enable=true",
+    ]);
+    eventually("the differences", || {
+        let status = at.run("cluster status").stdout;
+        (status.contains("audit.retention.ms") && status.contains("audit.access.topics"))
+            .then_some(())
+    });
+    at.ok("topic create t");
+    wait_for(
+        &at,
+        "",
+        &["User:ANONYMOUS change Success CreateTopics topic:t"],
+    );
+    let configs = at.ok("config describe --topic __audit --output json");
+    assert!(configs.contains("7776000000"), "{configs}");
+}

@@ -125,8 +125,9 @@ fn clients_of_an_open_node_are_recorded_with_the_topics_that_they_create() {
     client.make_topic("t");
     client.produce("t", &[b"x"]);
     client.read_from("t", 0, 0);
+    let at = terminal(broker.bootstrap());
     wait_for(
-        &terminal(broker.bootstrap()),
+        &at,
         "",
         &[
             "User:ANONYMOUS change Success CreateTopicsAutomatically topic:t",
@@ -134,6 +135,7 @@ fn clients_of_an_open_node_are_recorded_with_the_topics_that_they_create() {
             "User:ANONYMOUS access Success READ topic:t",
         ],
     );
+    assert_eq!(at.ok("audit --since 2100-01-01T00:00"), "");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
 
 use super::ocsf::LastStop;
-use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::disk::{Disk, DiskFile, OpenMode, Space};
 use crate::ids::TimestampMs;
 
 /// In the first log directory.
@@ -148,7 +148,7 @@ impl Buffer {
             last: header.last,
         };
         if found.is_none() {
-            buffer.resize(capacity)?;
+            buffer.resize(capacity, disk.space(dir)?)?;
         }
         while let Some((_, mark, record)) = buffer.frame_at(buffer.end)? {
             (buffer.end, buffer.last) = (buffer.end + (FRAME_HEAD + record.len()) as u64, mark);
@@ -173,10 +173,15 @@ impl Buffer {
     }
 
     /// The buffer must be empty.
-    pub fn resize(&mut self, capacity: u64) -> io::Result<()> {
+    pub fn resize(&mut self, capacity: u64, space: Space) -> io::Result<()> {
         assert_eq!(self.used(), 0);
         let size = 2 * HEADER_SPACE + capacity;
         if capacity > self.capacity() {
+            // Even a failed attempt would fill the disk for a moment, and producers would fail.
+            if space.free / 2 < capacity - self.capacity() {
+                let why = "it would take more than half of the free space";
+                return Err(io::Error::new(ErrorKind::StorageFull, why));
+            }
             let reserved = self.file.reserve(0, size);
             if reserved.is_err() {
                 // A part of the space would only be missing for the logs.

@@ -31,6 +31,8 @@ const RESOURCES_PER_RECORD: usize = 100;
 /// Limits the memory of one write, because JSON is several times larger than a record.
 const WRITE_BYTES: usize = 256 << 10;
 const CHUNK_BYTES: u64 = 512 << 10;
+/// Enough for the record that says so.
+const CAPACITY_IF_OFF: u64 = 64 << 10;
 
 /// Why the first record of a change is not on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -111,7 +113,11 @@ impl AuditLog {
             return None;
         }
         let max_bytes = (memory::total() as usize / 64).min(3 << 20);
-        let capacity = config.buffer_bytes as u64;
+        let capacity = if config.is_enabled {
+            config.buffer_bytes as u64
+        } else {
+            CAPACITY_IF_OFF
+        };
         let log = Self {
             config: config.clone(),
             max_bytes,

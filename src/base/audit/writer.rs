@@ -89,7 +89,7 @@ impl Writer {
         let capacity = self.capacity;
         match &mut self.buffer {
             Some(buffer) if buffer.used() == 0 && buffer.capacity() != capacity => {
-                buffer.resize(capacity)
+                buffer.resize(capacity, self.disk.space(&self.dir)?)
             }
             _ => Ok(()),
         }

@@ -119,7 +119,8 @@ impl Family {
             | "min.insync.replicas"
             | "offsets.retention.minutes"
             | "transactional.id.expiration.ms"
-            | "producer.id.expiration.ms" => Rule::Largest,
+            | "producer.id.expiration.ms"
+            | AUDIT_RETENTION => Rule::Largest,
             "log.flush.interval.messages" | "log.flush.interval.ms" => Rule::Smallest,
             "log.flush.policy" => Rule::FirstOf(&["on-ack", "auto", "background"]),
             "unclean.leader.election.enable" => Rule::FirstOf(&["false", "true"]),

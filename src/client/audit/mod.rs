@@ -64,6 +64,12 @@ impl AuditReader {
             Some(since) => offsets_at(&client, only, since, options.isolation).await?[&partition],
             None => stored.earliest,
         };
+        // No record is so new.
+        let position = if position < 0 {
+            stored.latest
+        } else {
+            position
+        };
         let mut consumer = Consumer::new(client, options).with_end(true);
         consumer.add(partition, position);
         let mut continuity = Continuity::default();

@@ -90,8 +90,8 @@ pub(super) const OF_NODE: &[Guard] = &[
     vital(AUTHORIZER, When::Always, |before, now| !before.is_empty() && now.is_empty()),
     vital(ALLOW_EVERYONE, When::Authorizer, |before, now| before == "false" && now == "true"),
     vital(AUDIT_ENABLE, When::Always, |before, now| before == "true" && now != "true"),
-    guard("audit.required", When::Audit, |before, now| before == "true" && now != "true"),
-    guard("audit.access.topics", When::Audit, |before, now| has_more_elements(now, before)),
+    vital("audit.required", When::Audit, |before, now| before == "true" && now != "true"),
+    vital("audit.access.topics", When::Audit, |before, now| has_more_elements(now, before)),
     guard("delegation.token.max.lifetime.ms", When::DelegationTokens, is_larger),
     guard("delegation.token.expiry.time.ms", When::DelegationTokens, is_larger),
 ];
