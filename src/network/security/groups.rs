@@ -47,7 +47,7 @@ impl Groups {
     }
 
     pub(super) fn contains(&self, principal: &str) -> bool {
-        self.set.contains(principal)
+        principal.starts_with(GROUP) && self.set.contains(principal)
     }
 
     /// The name of the first group whose principal is sorted after this one.

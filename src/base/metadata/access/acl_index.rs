@@ -100,12 +100,13 @@ impl AclIndex {
             .take_while(move |(_, acl)| order(acl).is_eq())
     }
 
-    /// The ACLs of a resource that name one of the principals. The work grows only with the smaller
+    /// The wanted ACLs of a resource that name one of the principals. The work grows only with the smaller
     /// number, of its ACLs or of the principals.
     pub fn naming<'a>(
         &'a self,
         resource: Resource<'_>,
         principals: impl Principals,
+        is_wanted: impl Fn(&Acl) -> bool,
     ) -> impl Iterator<Item = &'a Arc<Acl>> {
         let from = move |principal: [&str; 2]| {
             self.by_resource
@@ -119,18 +120,21 @@ impl AclIndex {
         let mut rest = from(["", ""]);
         std::iter::from_fn(move || {
             loop {
-                let mut last_other = "";
+                let mut last = "";
                 for _ in 0..LONGEST_SCAN {
                     let ((.., acl, _), ()) = rest.next()?;
                     if resource_of(acl) != resource {
                         return None;
                     }
-                    if principals.contains(&acl.principal) {
+                    if is_wanted(acl) && principals.contains(&acl.principal) {
                         return Some(acl);
                     }
-                    last_other = &acl.principal;
+                    last = &acl.principal;
                 }
-                rest = from(principals.after(last_other)?);
+                // A further ACL of that principal may be wanted.
+                if !principals.contains(last) {
+                    rest = from(principals.after(last)?);
+                }
             }
         })
     }

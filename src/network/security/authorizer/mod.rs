@@ -10,6 +10,7 @@ pub mod denials;
 mod entry;
 mod requester;
 
+use std::cell::Cell;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -108,22 +109,26 @@ impl Authorizer {
             return verdict(true, Rule::SuperUser(principal));
         }
         let host = host.to_canonical();
-        let (mut has_acls, mut allowed_by) = (false, None);
+        let (mut has_acls, allowed_by) = (false, Cell::new(None));
         let reads_audit_log = (operation, kind) == (AclOperation::Read, AclResourceType::Topic)
             && name == AUDIT
             && !self.is_audit_name_taken;
         for resource in self.acls.including(kind, name) {
             has_acls = true;
-            for acl in self.applying(resource, who, host, operation) {
+            let may_allow = !reads_audit_log || resource == (kind, PatternType::Literal, AUDIT);
+            // Once a rule allows it, only denials matter.
+            let matters = |acl: &Acl| {
+                (acl.permission == AclPermission::Deny || may_allow && allowed_by.get().is_none())
+                    && applies(acl, host, operation)
+            };
+            for acl in self.acls.naming(resource, who, matters) {
                 match acl.permission {
                     AclPermission::Deny => return verdict(false, Rule::Acl(acl)),
-                    AclPermission::Allow
-                        if reads_audit_log && resource != (kind, PatternType::Literal, AUDIT) => {}
-                    AclPermission::Allow => allowed_by = allowed_by.or(Some(acl)),
+                    AclPermission::Allow => allowed_by.set(Some(acl)),
                 }
             }
         }
-        match allowed_by {
+        match allowed_by.get() {
             Some(acl) => verdict(true, Rule::Acl(acl)),
             None if reads_audit_log => verdict(false, Rule::AuditLog),
             None if has_acls => verdict(false, Rule::NoneAllows),
@@ -172,8 +177,9 @@ impl Authorizer {
         }
         let host = host.to_canonical();
         let denies = |resource| {
-            let mut acls = self.applying(resource, who, host, operation);
-            acls.any(|acl| acl.permission == AclPermission::Deny)
+            let is_denial =
+                |acl: &Acl| acl.permission == AclPermission::Deny && applies(acl, host, operation);
+            self.acls.naming(resource, who, is_denial).next().is_some()
         };
         let own = who.principals().flat_map(|it| self.acls.of_principal(it));
         own.map(|(_, acl)| acl)
@@ -184,18 +190,6 @@ impl Authorizer {
                 !denies((kind, acl.resource.pattern, name))
                     && !self.acls.prefixes(kind, name).any(denies)
             })
-    }
-
-    /// The ACLs of a resource that are about this request.
-    fn applying<'a>(
-        &'a self,
-        resource: (AclResourceType, PatternType, &str),
-        who: Requester<'_>,
-        host: IpAddr,
-        operation: AclOperation,
-    ) -> impl Iterator<Item = &'a Arc<Acl>> {
-        let named = self.acls.naming(resource, who);
-        named.filter(move |acl| applies(acl, host, operation))
     }
 }
 

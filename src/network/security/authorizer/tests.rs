@@ -300,10 +300,11 @@ proptest! {
         principals in proptest::collection::vec("((Group|User|Role|Zone|Alias):[!a-f]{1,2}|User:\\*)", 0..150),
         user in "[!a-f]{1,2}",
         groups in proptest::collection::vec("[!a-f]{1,2}", 0..6),
+        wants_all: bool,
     ) {
         let mut index = AclIndex::default();
         for (id, principal) in (0..).zip(&principals) {
-            let on = acl(if id % 5 == 0 { "allow x READ u from *" } else { "allow x READ t from *" });
+            let on = acl(["allow x READ u from *", "allow x READ t from *", "deny x READ t from *"][id as usize % 3]);
             let rule = Acl { principal: principal.as_str().into(), ..(*on).clone() };
             index.set(Uuid::from_u128(id), Some(Arc::new(rule)));
         }
@@ -311,9 +312,11 @@ proptest! {
         own.extend([format!("User:{user}"), "User:*".into()]);
         let all = index.iter().map(|(_, acl)| acl);
         let mut expected = Vec::from_iter(all.filter(|acl| &*acl.resource.name == "t" && own.contains(&acl.principal.to_string())));
+        let is_wanted = |acl: &Acl| wants_all || acl.permission == AclPermission::Deny;
+        expected.retain(|acl| is_wanted(acl));
         expected.sort();
         let (user, groups) = (Principal::user(&user), Groups::named(&groups));
         let resource = (AclResourceType::Topic, PatternType::Literal, "t");
-        prop_assert_eq!(Vec::from_iter(index.naming(resource, Requester::new(&user, &groups))), expected);
+        prop_assert_eq!(Vec::from_iter(index.naming(resource, Requester::new(&user, &groups), is_wanted)), expected);
     }
 }
