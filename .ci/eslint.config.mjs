@@ -1,7 +1,8 @@
 // The recommended rules that matter for small scripts, without a package to install beside eslint.
 const globals = ["process", "console", "Buffer", "setTimeout", "clearTimeout", "setInterval",
   "clearInterval", "setImmediate", "fetch", "URL", "performance", "AbortController"];
-const browser = ["addEventListener", "Blob", "btoa", "crypto", "document", "getComputedStyle", "getSelection",
+const browser = ["AbortSignal", "addEventListener", "Blob", "btoa", "crypto", "dispatchEvent", "document", "Event",
+  "EventTarget", "getComputedStyle", "getSelection",
   "history", "isSecureContext", "localStorage", "location", "matchMedia", "navigator", "ReadableStream",
   "removeEventListener", "Response", "sessionStorage", "TextDecoderStream", "TextEncoder", "URLSearchParams"];
 const readonly = (names) => Object.fromEntries(names.map((name) => [name, "readonly"]));
