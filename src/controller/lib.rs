@@ -216,6 +216,14 @@ impl Controller {
                 }
                 self.look_for_raise(draft, now);
             }
+            // A node asks for it as soon as it has joined, so it may not know of all others yet.
+            MetadataRecord::Partition { topic_id, .. }
+                if draft
+                    .topic_by_id(*topic_id)
+                    .is_some_and(|it| it.is_audit_log()) =>
+            {
+                self.look_for_raise(draft, now);
+            }
             MetadataRecord::PartitionChange(change) if change.adding.is_some() => {
                 self.look_for_raise(draft, now);
             }

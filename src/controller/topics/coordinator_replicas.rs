@@ -232,6 +232,20 @@ mod tests {
     }
 
     #[test]
+    fn audit_log_gets_the_replicas_of_nodes_that_its_creator_did_not_know() {
+        let mut world = World::new(&[1, 2, 3]);
+        copied(&mut world);
+        let asked = crate::testing::topic(AUDIT)
+            .with_num_partitions(1)
+            .with_replication_factor(2)
+            .with_unknown_tagged_field(klamm_base::audit::topic::CREATION_TAG, Default::default());
+        assert_eq!(world.create(asked).error_code, 0);
+        copied(&mut world);
+        let log = world.image.topic(AUDIT).unwrap();
+        assert_eq!(log.partition(0).unwrap().replicas.len(), 3);
+    }
+
+    #[test]
     fn partitions_are_copied_one_after_the_other_when_three_brokers_are_alive() {
         let mut world = World::new(&[1]);
         world.create_on(CONSUMER_OFFSETS, &[&[1], &[1]]);
