@@ -70,6 +70,7 @@ fn config_keys_needs_no_broker() {
     assert_eq!(
         names,
         [
+            "audit.retention.ms",
             "log.retention.ms",
             "log.cleaner.delete.retention.ms",
             "log.local.retention.ms",

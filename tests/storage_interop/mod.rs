@@ -24,7 +24,9 @@ use klamm_protocol::record::compression::{Codec, decompress};
 use klamm_protocol::record::records::records;
 use klamm_storage::cleaner::{LogCleaner, LogOwner, OffsetMap};
 use klamm_storage::producer_state::AppendOrigin;
-use klamm_storage::{Log, LogManager, LogManagerConfig, LogSettings, Opened};
+use klamm_storage::{Log, LogManager, LogManagerConfig, LogSettings, OpenError, Opened};
+
+use crate::support::waiting::eventually;
 
 const NOW: TimestampMs = 1_700_000_000_000;
 const CODECS: [Codec; 5] = [
@@ -37,7 +39,7 @@ const CODECS: [Codec; 5] = [
 
 /// Opens a data directory.
 fn open(dir: &Path) -> Opened {
-    let config = LogManagerConfig {
+    let config = || LogManagerConfig {
         log_dirs: vec![dir.to_owned()],
         node_id: 1,
         cluster_id: None,
@@ -53,7 +55,13 @@ fn open(dir: &Path) -> Opened {
         segment_bytes: 1 << 20,
         ..TopicConfig::default()
     });
-    LogManager::open(Arc::new(RealDisk), config, &|_| topic.clone(), NOW).unwrap()
+    // A process that another test is starting holds our previous lock until it runs its program.
+    eventually("the lock", || {
+        match LogManager::open(Arc::new(RealDisk), config(), &|_| topic.clone(), NOW) {
+            Err(OpenError::InUse { .. }) => None,
+            opened => Some(opened.unwrap()),
+        }
+    })
 }
 
 fn close(opened: Opened) {

@@ -185,13 +185,16 @@ mod tests {
             .filter_map(|key| Some(assignment(key, key.default?) + "\n"))
             .collect();
         assert_eq!(values(&loaded(&text)), values(&defaults));
+        // Sign-on does not work with the default listeners.
+        let has_example =
+            |key: &&Key| key.default.is_none() && !key.name.starts_with("console.oidc.");
         let text: String = BROKER
             .keys()
-            .filter(|key| key.default.is_none())
+            .filter(has_example)
             .map(|key| assignment(key, key.example) + "\n")
             .collect();
         let read = loaded(&text);
-        for key in BROKER.keys().filter(|key| key.default.is_none()) {
+        for key in BROKER.keys().filter(has_example) {
             assert_eq!(read.text(key), Some(key.example), "{}", key.name);
         }
     }
