@@ -118,10 +118,10 @@ impl Authorizer {
             let may_allow = !reads_audit_log || resource == (kind, PatternType::Literal, AUDIT);
             // Once a rule allows it, only denials matter.
             let matters = |acl: &Acl| {
-                (acl.permission == AclPermission::Deny || may_allow && allowed_by.get().is_none())
-                    && applies(acl, host, operation)
+                acl.permission == AclPermission::Deny || may_allow && allowed_by.get().is_none()
             };
-            for acl in self.acls.naming(resource, who, matters) {
+            let named = self.acls.naming(resource, who, matters);
+            for acl in named.filter(|acl| applies(acl, host, operation)) {
                 match acl.permission {
                     AclPermission::Deny => return verdict(false, Rule::Acl(acl)),
                     AclPermission::Allow => allowed_by.set(Some(acl)),
