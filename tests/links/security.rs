@@ -258,7 +258,11 @@ fn rules_for_roles_are_refused_and_those_for_subjects_are_derived() {
             .error_code,
         0
     );
-    here.fails(1, &copy, &["begins with User: or Group:", "no rule was added"]);
+    here.fails(
+        1,
+        &copy,
+        &["begins with User: or Group:", "no rule was added"],
+    );
     here.fails(0, &format!("{copy} --dry-run"), &["has no effect"]);
 }
 
