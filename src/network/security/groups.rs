@@ -47,7 +47,7 @@ impl Groups {
     }
 
     pub(super) fn contains(&self, principal: &str) -> bool {
-        principal.starts_with(GROUP) && self.set.contains(principal)
+        !self.is_empty() && principal.starts_with(GROUP) && self.set.contains(principal)
     }
 
     /// The name of the first group whose principal is sorted after this one.

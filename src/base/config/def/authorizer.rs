@@ -1,6 +1,7 @@
 //! Access control.
 
 use super::keys;
+use crate::metadata::access::principals::has_type;
 
 /// The values of `authorizer.class.name`: Kafka's, and a short form.
 const STANDARD: &[&str] = &[
@@ -38,13 +39,9 @@ impl AuthorizerConfig {
 
     /// The entries that no client matches. The name of a certificate can have commas, too.
     pub fn misspelled_super_users(&self) -> impl Iterator<Item = &str> {
-        let has_type = |text: &str| {
-            ["User:", "Group:"]
-                .iter()
-                .any(|it| text.trim_start().starts_with(it))
-        };
+        let is_list = |it: &str| it.split(',').skip(1).map(str::trim_start).any(has_type);
         self.super_users()
-            .filter(move |it| !has_type(it) || it.split(',').skip(1).any(has_type))
+            .filter(move |it| !has_type(it) || is_list(it))
     }
 }
 

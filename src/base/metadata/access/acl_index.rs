@@ -7,7 +7,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::acl::{Acl, AclFilter, AclResourceType, PatternType};
-use crate::metadata::sorted_map::SortedMap;
+use crate::metadata::sorted_map::{Place, SortedMap};
 
 /// Names resources: an [`AclResource`](super::AclResource) without a copy of its name.
 pub type Resource<'a> = (AclResourceType, PatternType, &'a str);
@@ -20,6 +20,13 @@ const WILDCARD: &str = "*";
 
 /// After so many ACLs of other principals, a search is faster than a scan.
 const LONGEST_SCAN: usize = 8;
+
+/// A resource that has ACLs, and the place of the first one. It is valid only for the index that has found it.
+#[derive(Clone, Copy)]
+pub struct Ruled<'n> {
+    pub resource: Resource<'n>,
+    first: Place,
+}
 
 /// A set of principals, such as those of one client.
 pub trait Principals: Copy {
@@ -104,20 +111,11 @@ impl AclIndex {
     /// number, of its ACLs or of the principals.
     pub fn naming<'a>(
         &'a self,
-        resource: Resource<'_>,
+        Ruled { resource, first }: Ruled<'_>,
         principals: impl Principals,
         is_wanted: impl Fn(&Acl) -> bool,
     ) -> impl Iterator<Item = &'a Arc<Acl>> {
-        let from = move |principal: [&str; 2]| {
-            self.by_resource
-                .after(self.by_resource.seek(|(.., acl, _)| {
-                    let order = resource_of(acl).cmp(&resource);
-                    order
-                        .then_with(|| compare(&acl.principal, principal))
-                        .is_lt()
-                }))
-        };
-        let mut rest = from(["", ""]);
+        let mut rest = self.by_resource.after(first);
         std::iter::from_fn(move || {
             loop {
                 let mut last = "";
@@ -133,9 +131,29 @@ impl AclIndex {
                 }
                 // A further ACL of that principal may be wanted.
                 if !principals.contains(last) {
-                    rest = from(principals.after(last)?);
+                    let next = self.place_of(resource, principals.after(last)?);
+                    rest = self.by_resource.after(next);
                 }
             }
+        })
+    }
+
+    /// `None` if the resource has no ACL.
+    pub fn ruled<'n>(&self, resource: Resource<'n>) -> Option<Ruled<'n>> {
+        let first = self
+            .by_resource
+            .seek(|(.., acl, _)| resource_of(acl) < resource);
+        let ((.., acl, _), ()) = self.by_resource.after(first).next()?;
+        (resource_of(acl) == resource).then_some(Ruled { resource, first })
+    }
+
+    /// Where the ACLs of a resource and a principal begin.
+    fn place_of(&self, resource: Resource<'_>, principal: [&str; 2]) -> Place {
+        self.by_resource.seek(|(.., acl, _)| {
+            let order = resource_of(acl).cmp(&resource);
+            order
+                .then_with(|| compare(&acl.principal, principal))
+                .is_lt()
         })
     }
 
@@ -153,11 +171,8 @@ impl AclIndex {
         &self,
         kind: AclResourceType,
         name: &'n str,
-    ) -> impl Iterator<Item = Resource<'n>> {
-        let literal = move |name| {
-            let resource = (kind, PatternType::Literal, name);
-            (self.last_up_to(resource) == Some(resource)).then_some(resource)
-        };
+    ) -> impl Iterator<Item = Ruled<'n>> {
+        let literal = move |name| self.ruled((kind, PatternType::Literal, name));
         let own = literal(name).filter(|_| name != WILDCARD);
         own.into_iter()
             .chain(self.prefixes(kind, name))
@@ -169,7 +184,7 @@ impl AclIndex {
         &self,
         kind: AclResourceType,
         name: &'n str,
-    ) -> impl Iterator<Item = Resource<'n>> {
+    ) -> impl Iterator<Item = Ruled<'n>> {
         let mut longest = Some(name);
         std::iter::from_fn(move || {
             loop {
@@ -187,7 +202,7 @@ impl AclIndex {
                 let beginning = |length| &name[..name.floor_char_boundary(length)];
                 if same == found.len() {
                     longest = same.checked_sub(1).map(beginning);
-                    return Some((kind, pattern, &name[..same]));
+                    return self.ruled((kind, pattern, &name[..same]));
                 }
                 longest = Some(beginning(same));
             }
@@ -218,7 +233,7 @@ impl AclIndex {
         let kinds = AclResourceType::ALL.iter().copied();
         let kinds = kinds.filter(move |kind| [AclFilter::ANY, *kind as i8].contains(&filter.kind));
         let resources = kinds.flat_map(move |kind| match filter.pattern {
-            AclFilter::MATCH => Vec::from_iter(self.including(kind, name)),
+            AclFilter::MATCH => Vec::from_iter(self.including(kind, name).map(|it| it.resource)),
             _ => Vec::from_iter(PatternType::ALL.iter().map(|it| (kind, *it, name))),
         });
         Box::new(resources.flat_map(move |resource| self.of_resource(resource, principal)))

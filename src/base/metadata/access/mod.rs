@@ -15,7 +15,7 @@ use uuid::Uuid;
 pub use acl::{
     Acl, AclFilter, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
-pub use acl_index::{AclIndex, Principals};
+pub use acl_index::{AclIndex, Principals, Ruled};
 pub use credential::{ScramCredential, ScramMechanism};
 pub use quota::{QuotaEntity, QuotaLimit, QuotaLimits, QuotaName};
 pub use token::DelegationToken;

@@ -113,14 +113,15 @@ impl Authorizer {
         let reads_audit_log = (operation, kind) == (AclOperation::Read, AclResourceType::Topic)
             && name == AUDIT
             && !self.is_audit_name_taken;
-        for resource in self.acls.including(kind, name) {
+        for ruled in self.acls.including(kind, name) {
             has_acls = true;
-            let may_allow = !reads_audit_log || resource == (kind, PatternType::Literal, AUDIT);
+            let may_allow =
+                !reads_audit_log || ruled.resource == (kind, PatternType::Literal, AUDIT);
             // Once a rule allows it, only denials matter.
             let matters = |acl: &Acl| {
                 acl.permission == AclPermission::Deny || may_allow && allowed_by.get().is_none()
             };
-            let named = self.acls.naming(resource, who, matters);
+            let named = self.acls.naming(ruled, who, matters);
             for acl in named.filter(|acl| applies(acl, host, operation)) {
                 match acl.permission {
                     AclPermission::Deny => return verdict(false, Rule::Acl(acl)),
@@ -176,10 +177,10 @@ impl Authorizer {
             _ => {}
         }
         let host = host.to_canonical();
-        let denies = |resource| {
+        let denies = |ruled| {
             let is_denial =
                 |acl: &Acl| acl.permission == AclPermission::Deny && applies(acl, host, operation);
-            self.acls.naming(resource, who, is_denial).next().is_some()
+            self.acls.naming(ruled, who, is_denial).next().is_some()
         };
         let own = who.principals().flat_map(|it| self.acls.of_principal(it));
         own.map(|(_, acl)| acl)
@@ -187,8 +188,10 @@ impl Authorizer {
             .filter(|acl| applies(acl, host, operation))
             .any(|acl| {
                 let name = &*acl.resource.name;
-                !denies((kind, acl.resource.pattern, name))
-                    && !self.acls.prefixes(kind, name).any(denies)
+                let own = self.acls.ruled((kind, acl.resource.pattern, name));
+                !own.into_iter()
+                    .chain(self.acls.prefixes(kind, name))
+                    .any(denies)
             })
     }
 }

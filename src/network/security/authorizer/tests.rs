@@ -317,6 +317,7 @@ proptest! {
         expected.sort();
         let (user, groups) = (Principal::user(&user), Groups::named(&groups));
         let resource = (AclResourceType::Topic, PatternType::Literal, "t");
-        prop_assert_eq!(Vec::from_iter(index.naming(resource, Requester::new(&user, &groups), is_wanted)), expected);
+        let naming = |ruled| index.naming(ruled, Requester::new(&user, &groups), is_wanted);
+        prop_assert_eq!(Vec::from_iter(index.ruled(resource).into_iter().flat_map(naming)), expected);
     }
 }
