@@ -33,6 +33,8 @@ fn not_even_a_super_user_writes_empties_reconfigures_or_deletes_it() {
         &format!("config alter --broker 1 --add-config audit.enable=false {admin}"),
         &["audit.enable"],
     );
+    let why = at.run(&format!("acl why admin write __audit {admin}"));
+    assert!(why.stderr.contains("No client can change __audit"));
     let mut client = Client::connect(broker.address());
     crate::authorization::rights::log_in(&mut client, "admin");
     assert_eq!(

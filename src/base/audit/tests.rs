@@ -72,6 +72,7 @@ impl Node {
 fn name_in(record: &Value) -> &str {
     record["resources"][0]["name"].as_str().unwrap_or("")
 }
+
 fn new_disk() -> SimulatedDisk {
     let disk = SimulatedDisk::default();
     disk.create_durable_dir(Path::new("/data")).unwrap();

@@ -12,6 +12,7 @@ use super::wire::{self, Row};
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
 use klamm_base::ErrorCode;
+use klamm_base::audit::topic::{AUDIT, is_audit_log};
 use klamm_base::metadata::access::principals::{GROUP, USER, as_typed};
 use klamm_base::metadata::access::{Acl, AclOperation, AclResource, AclResourceType};
 use klamm_base::visible::escaped;
@@ -76,12 +77,15 @@ impl Why {
             Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => None,
             Err(error) => return Err(error.into()),
         };
+        let is_audit_name_taken = self.check_audit_topic(client, &resources).await;
         let authorizer = match acls {
             Some(acls) => {
                 let settings = settings(client).await;
                 self.warn(&settings, &acls, &resources);
                 let acls = acls.into_iter().map(Arc::new);
-                Some((Authorizer::new(&settings.config.authorizer, acls), settings))
+                let mut authorizer = Authorizer::new(&settings.config.authorizer, acls);
+                authorizer.is_audit_name_taken = is_audit_name_taken;
+                Some((authorizer, settings))
             }
             None => None,
         };
@@ -104,6 +108,23 @@ impl Why {
                 .map(|sentence| format!("{}\n", escaped(sentence)))
                 .collect()
         })
+    }
+
+    /// Returns whether the question is about a user's topic with the name of the audit log.
+    async fn check_audit_topic(&self, client: &Client, resources: &[AclResource]) -> bool {
+        use AclOperation::{Describe, DescribeConfigs, Read};
+        let is_named = |it: &AclResource| it.kind == AclResourceType::Topic && &*it.name == AUDIT;
+        if !resources.iter().any(is_named) {
+            return false;
+        }
+        let topic = client.topic(AUDIT, false).await;
+        let is_taken = topic.is_ok_and(|it| !is_audit_log(AUDIT, it.id));
+        if !is_taken && !matches!(self.operation, Read | Describe | DescribeConfigs) {
+            note(format!(
+                "The answer is only about the rules. No client can change {AUDIT}, because it is the audit log."
+            ));
+        }
+        is_taken
     }
 
     fn groups(&self) -> Arc<Groups> {
