@@ -1,7 +1,7 @@
 //! The web console: its pages in `assets/`, and the JSON API that they call.
 //!
-//! The API belongs to the pages, and changes with them; only `sign-on` also serves a command. Every call has the rights of its caller. Nothing
-//! here runs between requests.
+//! The API belongs to the pages, and changes with them; only `sign-on` also serves a command. Every call has the
+//! rights of its caller. Nothing here runs between requests.
 
 mod access;
 mod assets;
@@ -30,6 +30,7 @@ use self::state::Console;
 use klamm_base::metadata::access::AclOperation::*;
 use klamm_base::metrics::http::Part;
 use klamm_registry::Registry;
+use klamm_web::Class::{Change, Login, Producing, Reading};
 use klamm_web::{Method, Node, On, Routes, Section, media};
 
 const TOPIC: On = On::Topic("topic");
@@ -43,105 +44,124 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
         prefixes: &[""],
         state: Arc::new(Console::new(node.clone(), registry)),
     };
-    all.add(Method::GET, "/", assets::get).is_public = true;
-    all.add(Method::GET, "/console/assets/{*path}", assets::get)
+    all.add(Method::GET, "/", Reading, assets::get).is_public = true;
+    all.add(Method::GET, "/console/assets/{*path}", Reading, assets::get)
         .is_public = true;
 
     all.prefixes = &["/console/api"];
-    all.add(Method::GET, "/sign-on", sign_on::offer).is_public = true;
-    let step = all.add(Method::POST, "/sign-on", sign_on::step);
-    (step.is_public, step.is_reading) = (true, true);
-    all.add(Method::GET, "/session", cluster::session);
-    all.add(Method::GET, "/status", cluster::status)
+    all.add(Method::GET, "/sign-on", Reading, sign_on::offer)
+        .is_public = true;
+    all.add(Method::POST, "/sign-on", Login, sign_on::step)
+        .is_public = true;
+    all.add(Method::GET, "/session", Reading, cluster::session);
+    all.add(Method::GET, "/status", Reading, cluster::status)
         .needs(Describe, On::Cluster);
-    all.add(Method::GET, "/events", events::list)
+    all.add(Method::GET, "/events", Reading, events::list)
         .needs(Describe, On::Cluster);
-    all.add(Method::GET, "/throughput", throughput::get)
+    all.add(Method::GET, "/throughput", Reading, throughput::get)
         .needs(Describe, TOPIC);
 
-    all.add(Method::GET, "/backup", backup::get)
+    all.add(Method::GET, "/backup", Reading, backup::get)
         .needs(Describe, On::Cluster);
-    all.add(Method::GET, "/topics/{topic}/undo", backup::undo)
+    all.add(Method::GET, "/topics/{topic}/undo", Reading, backup::undo)
         .needs(Describe, On::Cluster);
-    all.add(Method::POST, "/restore-preview", backup::preview)
-        .needs(Alter, On::Cluster)
-        .is_reading = true;
-    all.add(Method::POST, "/restore", backup::restore)
+    all.add(Method::POST, "/restore-preview", Reading, backup::preview)
+        .needs(Alter, On::Cluster);
+    all.add(Method::POST, "/restore", Change, backup::restore)
         .needs(Alter, On::Cluster);
 
-    all.add(Method::GET, "/topics", topics::list);
-    all.add(Method::POST, "/topics", topics::create)
+    all.add(Method::GET, "/topics", Reading, topics::list);
+    all.add(Method::POST, "/topics", Change, topics::create)
         .needs(Create, On::TopicsInBody);
-    all.add(Method::POST, "/topic-sizes", topics::sizes)
-        .is_reading = true;
-    all.add(Method::GET, "/topic-defaults", settings::defaults);
-    all.add(Method::GET, "/topics/{topic}", topics::describe)
+    all.add(Method::POST, "/topic-sizes", Reading, topics::sizes);
+    all.add(Method::GET, "/topic-defaults", Reading, settings::defaults);
+    all.add(Method::GET, "/topics/{topic}", Reading, topics::describe)
         .needs(Describe, TOPIC);
-    all.add(Method::DELETE, "/topics/{topic}", topics::delete)
+    all.add(Method::DELETE, "/topics/{topic}", Change, topics::delete)
         .needs(Delete, TOPIC);
     all.add(
         Method::GET,
         "/topics/{topic}/deletion-preview",
+        Reading,
         empty_topic::preview,
     )
     .needs(Describe, TOPIC);
-    all.add(Method::PUT, "/topics/{topic}/partitions", topics::grow)
-        .needs(Alter, TOPIC);
-    all.add(Method::GET, "/topics/{topic}/settings", settings::get)
-        .needs(DescribeConfigs, TOPIC);
-    all.add(Method::PUT, "/topics/{topic}/settings", settings::alter)
-        .needs(AlterConfigs, TOPIC);
+    all.add(
+        Method::PUT,
+        "/topics/{topic}/partitions",
+        Change,
+        topics::grow,
+    )
+    .needs(Alter, TOPIC);
+    all.add(
+        Method::GET,
+        "/topics/{topic}/settings",
+        Reading,
+        settings::get,
+    )
+    .needs(DescribeConfigs, TOPIC);
+    all.add(
+        Method::PUT,
+        "/topics/{topic}/settings",
+        Change,
+        settings::alter,
+    )
+    .needs(AlterConfigs, TOPIC);
     all.add(
         Method::POST,
         "/topics/{topic}/settings-preview",
+        Reading,
         settings::preview,
     )
-    .needs(DescribeConfigs, TOPIC)
-    .is_reading = true;
+    .needs(DescribeConfigs, TOPIC);
 
     messages::add_routes(&mut all);
-    all.add(Method::POST, "/topics/{topic}/messages", produce::send)
-        .needs(Write, TOPIC)
-        .records_for = Some("topic");
+    all.add(
+        Method::POST,
+        "/topics/{topic}/messages",
+        Producing,
+        produce::send,
+    )
+    .needs(Write, TOPIC)
+    .records_for = Some("topic");
     all.add(
         Method::DELETE,
         "/topics/{topic}/messages",
+        Change,
         empty_topic::empty,
     )
     .needs(Delete, TOPIC);
-    all.add(Method::GET, "/example", produce::example);
+    all.add(Method::GET, "/example", Reading, produce::example);
 
     // Groups and users are named in the query, because browsers remove `..` from a path.
-    all.add(Method::GET, "/groups", groups::list);
-    all.add(Method::POST, "/group-lags", groups::lags)
-        .is_reading = true;
-    all.add(Method::GET, "/group", groups::describe)
+    all.add(Method::GET, "/groups", Reading, groups::list);
+    all.add(Method::POST, "/group-lags", Reading, groups::lags);
+    all.add(Method::GET, "/group", Reading, groups::describe)
         .needs(Describe, GROUP);
-    all.add(Method::DELETE, "/group", groups::delete)
+    all.add(Method::DELETE, "/group", Change, groups::delete)
         .needs(Delete, GROUP);
-    all.add(Method::POST, "/group/preview", reset::preview)
-        .needs(Describe, GROUP)
-        .is_reading = true;
-    all.add(Method::PUT, "/group/offsets", reset::apply)
+    all.add(Method::POST, "/group/preview", Reading, reset::preview)
+        .needs(Describe, GROUP);
+    all.add(Method::PUT, "/group/offsets", Change, reset::apply)
         .needs(Read, GROUP)
         .needs(Read, On::TopicsInBody);
-    all.add(Method::GET, "/group/jobs", jobs::list)
+    all.add(Method::GET, "/group/jobs", Reading, jobs::list)
         .needs(Describe, GROUP);
-    all.add(Method::POST, "/group/skip", jobs::skip)
+    all.add(Method::POST, "/group/skip", Change, jobs::skip)
         .needs(Read, GROUP)
         .needs(Read, On::TopicsInBody);
 
-    all.add(Method::GET, "/users", access::users)
+    all.add(Method::GET, "/users", Reading, access::users)
         .needs(Describe, On::Cluster);
-    all.add(Method::PUT, "/user", access::set_password)
+    all.add(Method::PUT, "/user", Change, access::set_password)
         .needs(Alter, On::Cluster);
-    all.add(Method::DELETE, "/user", access::delete_user)
+    all.add(Method::DELETE, "/user", Change, access::delete_user)
         .needs(Alter, On::Cluster);
-    all.add(Method::GET, "/acls", access::rules)
+    all.add(Method::GET, "/acls", Reading, access::rules)
         .needs(Describe, On::Cluster);
-    all.add(Method::POST, "/acls", access::add_rules)
+    all.add(Method::POST, "/acls", Change, access::add_rules)
         .needs(Alter, On::Cluster);
-    all.add(Method::DELETE, "/acls", access::remove_rules)
+    all.add(Method::DELETE, "/acls", Change, access::remove_rules)
         .needs(Alter, On::Cluster);
 
     let mut letters = Section {
@@ -151,9 +171,17 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
         prefixes: all.prefixes,
         state: Arc::new(dead_letters::Calls::default()),
     };
-    letters.add(Method::GET, "/problems", problems::list);
-    letters
-        .add(Method::POST, "/group/redrive-preview", dead_letters::count)
-        .is_reading = true;
-    letters.add(Method::POST, "/group/redrive", dead_letters::send_back);
+    letters.add(Method::GET, "/problems", Reading, problems::list);
+    letters.add(
+        Method::POST,
+        "/group/redrive-preview",
+        Reading,
+        dead_letters::count,
+    );
+    letters.add(
+        Method::POST,
+        "/group/redrive",
+        Producing,
+        dead_letters::send_back,
+    );
 }

@@ -10,12 +10,10 @@ pub fn declare(route: &mut Route) {
     if route.method == Method::PUT {
         route.check_rights = Some(|request| check(request, AlterConfigs));
     } else if route.method == Method::POST {
-        route.is_reading =
-            route.path == "/subjects/{subject}" || route.path.starts_with("/compatibility/");
-        route.check_rights = Some(if route.is_reading {
-            may_read
-        } else {
+        route.check_rights = Some(if route.has_effect() {
             may_register
+        } else {
+            may_read
         });
     }
 }

@@ -34,6 +34,6 @@ pub use request_body::RequestBody;
 pub use response::Response;
 pub use response_memory::ResponseMemory;
 pub use rights::{CLUSTER, On};
-pub use routes::{Found, Route, Routes, Section};
+pub use routes::{Class, Found, Route, Routes, Section};
 pub use threads::{Threads, compute};
 pub use turns::Turns;

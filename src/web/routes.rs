@@ -17,8 +17,25 @@ use klamm_base::metrics::http::Part;
 type Handler = Box<dyn Fn(Request) -> BoxFuture<'static, Result<Response, Error>> + Send + Sync>;
 type RightsCheck = fn(&Request) -> Result<(), Error>;
 
+/// What a route does, and so what the audit log must have of it. The records come from the Kafka requests of its handler,
+/// or from the registry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// Changes nothing. Only the reading of records can be an access.
+    Reading,
+    /// The result of the login.
+    Login,
+    /// The daily work of a consumer.
+    Routine,
+    /// Writes records, which can be an access.
+    Producing,
+    /// A record of the change.
+    Change,
+}
+
 pub struct Route {
     pub method: Method,
+    pub class: Class,
     /// With `{name}` for a variable part, without the prefix.
     pub path: &'static str,
     /// The first of the prefixes of its section is the documented one.
@@ -28,10 +45,6 @@ pub struct Route {
     pub media_type: &'static str,
     /// Served without a login. It must reveal nothing about the cluster.
     pub is_public: bool,
-    /// A GET that changes something.
-    pub has_effect: bool,
-    /// It changes nothing, so `console.read.only` allows it. The default is true only for GET.
-    pub is_reading: bool,
     /// Checks rights that [`needs`](Self::needs) cannot express, before the body is read.
     pub check_rights: Option<RightsCheck>,
     /// Set if the body has records and may be large: the parameter of the path that names their topic.
@@ -47,8 +60,9 @@ impl Route {
         self
     }
 
-    pub fn is_change(&self) -> bool {
-        !self.is_reading || self.has_effect
+    /// Whether it changes anything. `console.read.only` then refuses it.
+    pub fn has_effect(&self) -> bool {
+        !matches!(self.class, Class::Reading | Class::Login)
     }
 
     pub async fn answer(&self, mut request: Request) -> Result<Response, Error> {
@@ -97,18 +111,18 @@ impl<S: Send + Sync + 'static> Section<'_, S> {
         &mut self,
         method: Method,
         path: &'static str,
+        class: Class,
         handler: fn(Arc<S>, Request) -> F,
     ) -> &mut Route {
         let state = self.state.clone();
         self.routes.add(Route {
-            is_reading: method == Method::GET,
             method,
+            class,
             path,
             prefixes: self.prefixes,
             part: self.part,
             media_type: self.media_type,
             is_public: false,
-            has_effect: false,
             check_rights: None,
             records_for: None,
             rights: Vec::new(),
@@ -150,7 +164,7 @@ impl Routes {
         let matched = matched.map_err(|_| Vec::new())?;
         let routes = || self.paths[*matched.value].iter().map(|at| &self.all[*at]);
         let is_head = |route: &Route| {
-            method == Method::HEAD && route.method == Method::GET && !route.has_effect
+            method == Method::HEAD && route.method == Method::GET && !route.has_effect()
         };
         let route = routes().find(|route| route.method == method || is_head(route));
         let route = route.ok_or_else(|| routes().collect::<Vec<_>>())?;

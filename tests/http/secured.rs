@@ -11,7 +11,7 @@ use klamm_base::metrics::http::Part;
 use klamm_broker::server::limits::{Bounds, ConnectionLimits};
 use klamm_broker::server::lobby::Lobby;
 use klamm_broker::server::shared::Shared;
-use klamm_web::{Node, Route, Routes};
+use klamm_web::{Class, Node, Routes};
 
 use super::client::Http;
 use crate::audit::records;
@@ -128,8 +128,8 @@ pub struct Rights<'a> {
     node: &'a TestNode,
     routes: Routes,
     called: BTreeSet<(String, &'static str)>,
-    /// The changing calls that left no record in the audit log.
-    unrecorded: Vec<String>,
+    /// The calls whose changes in the audit log contradict the class of their route.
+    misclassed: Vec<String>,
     /// Further headers of the next calls.
     pub headers: Vec<(&'static str, &'static str)>,
 }
@@ -144,7 +144,7 @@ impl<'a> Rights<'a> {
             node,
             routes: routes(node),
             called: BTreeSet::new(),
-            unrecorded: Vec::new(),
+            misclassed: Vec::new(),
             headers: Vec::new(),
         }
     }
@@ -173,10 +173,10 @@ impl<'a> Rights<'a> {
         let bob = call(user(self.node, "bob"));
         let bearer = format!("Bearer {}", tokens::token("ann", &["interns"]));
         let intern = call(Http::to(self.node.address()).with("authorization", &bearer));
-        let before = self.audited_so_far(route);
+        let before = self.changes_of_admin();
         let admin = call(user(self.node, "admin"));
-        if before.is_some() && self.audited_so_far(route) <= before {
-            self.unrecorded.push(format!("{method} {path}"));
+        if (self.changes_of_admin() > before) != (route.class == Class::Change) {
+            self.misclassed.push(format!("{method} {path}"));
         }
         assert_eq!(intern.status, bob.status, "{method} {path}: {intern:?}");
         let is_refusal = |body: &str| body.contains(r#""error_code":403"#);
@@ -197,29 +197,17 @@ impl<'a> Rights<'a> {
         }
     }
 
-    /// The number of changes of `admin` in the audit log. `None` if the route is not of that class.
-    fn audited_so_far(&self, route: &Route) -> Option<usize> {
-        // Records are in the class of access. Consumers do routine work, like those of Kafka's protocol.
-        let is_access = route.records_for.is_some() || route.path.ends_with("/redrive");
-        if !route.is_change() || is_access || route.path.starts_with("/consumers") {
-            return None;
-        }
-        let (at, log) = (
-            Terminal::at(self.node),
-            self.node.node().broker().audit.as_ref().unwrap(),
-        );
-        at.file("password", "secret");
+    fn changes_of_admin(&self) -> usize {
+        let log = self.node.node().broker().audit.as_ref().unwrap();
+        log.urgent.notify_one();
         eventually("the copy", || log.is_copied().then_some(()));
-        let all = records::read(
-            &at,
-            "--user admin --mechanism PLAIN --password-file password",
-        )
-        .unwrap();
-        Some(
-            all.iter()
-                .filter(|it| records::summary(it).starts_with("User:admin change"))
-                .count(),
-        )
+        let at = Terminal::at(self.node);
+        at.file("password", "secret");
+        let login = "--user admin --mechanism PLAIN --password-file password";
+        let all = records::read(&at, login).unwrap();
+        all.iter()
+            .filter(|it| records::summary(it).starts_with("User:admin change"))
+            .count()
     }
 
     /// Fails unless all routes of a part were checked whose path is selected.
@@ -232,9 +220,9 @@ impl<'a> Rights<'a> {
             .collect();
         assert!(missing.is_empty(), "not checked: {missing:?}");
         assert!(
-            self.unrecorded.is_empty(),
-            "not in the audit log: {:?}",
-            self.unrecorded
+            self.misclassed.is_empty(),
+            "the audit log contradicts the class of {:?}",
+            self.misclassed
         );
     }
 }

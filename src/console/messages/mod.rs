@@ -31,18 +31,19 @@ use self::query::Query;
 use self::reader::Reader;
 use crate::state::Console;
 use klamm_base::metadata::access::AclOperation;
+use klamm_web::Class::Reading;
 use klamm_web::response::{self, Sink};
 use klamm_web::{Error, Method, Request, Response, Section};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(150);
 
 pub fn add_routes(all: &mut Section<'_, Console>) {
-    all.add(Method::POST, "/topics/{topic}/read", read)
-        .needs(AclOperation::Read, crate::TOPIC)
-        .is_reading = true;
+    all.add(Method::POST, "/topics/{topic}/read", Reading, read)
+        .needs(AclOperation::Read, crate::TOPIC);
     all.add(
         Method::GET,
         "/topics/{topic}/messages/{partition}/{offset}",
+        Reading,
         one,
     );
 }

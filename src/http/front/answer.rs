@@ -18,8 +18,8 @@ use klamm_broker::api::session::Session;
 use klamm_protocol::front::{ForwardHttpRequest, ForwardHttpResponse};
 use klamm_web::response::{self, Body};
 use klamm_web::{
-    Caller, Error, Found, Login, Node, Request, RequestBody, Response, Route, Routes, forward,
-    media, quota,
+    Caller, Class, Error, Found, Login, Node, Request, RequestBody, Response, Route, Routes,
+    forward, media, quota,
 };
 
 /// How long a request waits until this node has joined its cluster, and knows users and rights.
@@ -108,11 +108,11 @@ impl Entrance {
             found => found?,
         };
         *route = Some(found.route);
-        if found.route.has_effect {
+        if found.route.method == Method::GET && found.route.has_effect() {
             guard::check_effect(&head)?;
         }
         let caller = match found.route.is_public {
-            true if head.method == Method::POST => {
+            true if found.route.class == Class::Login => {
                 // The time for a login on this connection may end while the provider answers.
                 headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
                 visitor.begin_sign_on();
@@ -128,7 +128,7 @@ impl Entrance {
         };
         self.check_read_only(found.route, &head)?;
         check_encoding(&head)?;
-        let is_change = found.route.is_change();
+        let is_change = found.route.has_effect();
         if is_change {
             caller.check_responses()?;
         }
@@ -181,7 +181,7 @@ impl Entrance {
 
     fn check_read_only(&self, route: &Route, head: &Parts) -> Result<(), Error> {
         let is_console = route.part == Part::Console || head.headers.contains_key(FROM_CONSOLE);
-        if route.is_change() && is_console && self.node.broker().config().http.is_console_read_only
+        if route.has_effect() && is_console && self.node.broker().config().http.is_console_read_only
         {
             let message = "the console is read-only (console.read.only); make this change with a klamm command";
             return Err(Error::new(403, message));

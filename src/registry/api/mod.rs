@@ -15,6 +15,7 @@ use crate::decide::scene::Scene;
 use crate::service::Need::{self, Any, Current, Nothing, Recent};
 use crate::service::Service;
 use klamm_base::metrics::http::Part;
+use klamm_web::Class::{self, Change, Reading};
 use klamm_web::{Error, Method, Request, Response, Routes, Section, media, response};
 
 /// Bodies may have all of them; answers all but the last.
@@ -29,48 +30,48 @@ const ONE_CONTEXT: &str = "/contexts/{context}";
 type Handler = fn(&Scene, &Call) -> Answer;
 
 #[rustfmt::skip]
-const ROUTES: &[(&str, &str, Need, Handler)] = &[
-    ("GET", "/schemas", Recent, schemas::list),
-    ("GET", "/schemas/types", Nothing, server::types),
-    ("GET", "/schemas/ids/{id}", Any, schemas::by_id),
-    ("GET", "/schemas/ids/{id}/schema", Any, schemas::text),
-    ("GET", "/schemas/ids/{id}/subjects", Recent, schemas::subjects),
-    ("GET", "/schemas/ids/{id}/versions", Recent, schemas::versions),
-    ("GET", "/schemas/guids/{guid}", Any, schemas::by_id),
-    ("GET", "/schemas/guids/{guid}/ids", Recent, schemas::ids),
-    ("GET", "/subjects", Recent, subjects::list),
-    ("POST", "/subjects/{subject}", Recent, subjects::look_up),
-    ("DELETE", "/subjects/{subject}", Current, subjects::delete_subject),
-    ("GET", "/subjects/{subject}/metadata", Recent, subjects::with_metadata),
-    ("GET", "/subjects/{subject}/versions", Recent, subjects::versions),
-    ("POST", "/subjects/{subject}/versions", Recent, subjects::register),
-    ("GET", "/subjects/{subject}/versions/{version}", Recent, subjects::version),
-    ("DELETE", "/subjects/{subject}/versions/{version}", Current, subjects::delete_version),
-    ("GET", "/subjects/{subject}/versions/{version}/schema", Recent, subjects::text),
-    ("GET", "/subjects/{subject}/versions/{version}/referencedby", Recent, subjects::referrers),
-    ("POST", "/subjects/{subject}/versions/{version}/tags", Current, subjects::change_contract),
-    ("POST", "/compatibility/subjects/{subject}/versions", Current, check::check),
-    ("POST", "/compatibility/subjects/{subject}/versions/{version}", Current, check::check),
-    ("GET", "/config", Recent, settings::config),
-    ("PUT", "/config", Current, settings::change_config),
-    ("DELETE", "/config", Current, settings::delete_config),
-    ("GET", "/config/{subject}", Recent, settings::config),
-    ("PUT", "/config/{subject}", Current, settings::change_config),
-    ("DELETE", "/config/{subject}", Current, settings::delete_config),
-    ("GET", "/mode", Recent, settings::mode),
-    ("PUT", "/mode", Current, settings::change_mode),
-    ("DELETE", "/mode", Current, settings::delete_mode),
-    ("GET", "/mode/{subject}", Recent, settings::mode),
-    ("PUT", "/mode/{subject}", Current, settings::change_mode),
-    ("DELETE", "/mode/{subject}", Current, settings::delete_mode),
-    ("GET", "/contexts", Recent, settings::contexts),
-    ("DELETE", ONE_CONTEXT, Current, settings::delete_context),
-    ("GET", "/v1/metadata/id", Nothing, server::id),
-    ("GET", "/v1/metadata/version", Nothing, server::version),
-    ("GET", "/v1/metadata/deployment", Nothing, server::deployment),
-    ("GET", "/associations/resources/{resource}", Nothing, server::associations),
-    ("GET", "/associations/resources/{resource}/{name}", Nothing, server::associations),
-    ("GET", "/associations/subjects/{subject}", Nothing, server::associations),
+const ROUTES: &[(&str, &str, Class, Need, Handler)] = &[
+    ("GET", "/schemas", Reading, Recent, schemas::list),
+    ("GET", "/schemas/types", Reading, Nothing, server::types),
+    ("GET", "/schemas/ids/{id}", Reading, Any, schemas::by_id),
+    ("GET", "/schemas/ids/{id}/schema", Reading, Any, schemas::text),
+    ("GET", "/schemas/ids/{id}/subjects", Reading, Recent, schemas::subjects),
+    ("GET", "/schemas/ids/{id}/versions", Reading, Recent, schemas::versions),
+    ("GET", "/schemas/guids/{guid}", Reading, Any, schemas::by_id),
+    ("GET", "/schemas/guids/{guid}/ids", Reading, Recent, schemas::ids),
+    ("GET", "/subjects", Reading, Recent, subjects::list),
+    ("POST", "/subjects/{subject}", Reading, Recent, subjects::look_up),
+    ("DELETE", "/subjects/{subject}", Change, Current, subjects::delete_subject),
+    ("GET", "/subjects/{subject}/metadata", Reading, Recent, subjects::with_metadata),
+    ("GET", "/subjects/{subject}/versions", Reading, Recent, subjects::versions),
+    ("POST", "/subjects/{subject}/versions", Change, Recent, subjects::register),
+    ("GET", "/subjects/{subject}/versions/{version}", Reading, Recent, subjects::version),
+    ("DELETE", "/subjects/{subject}/versions/{version}", Change, Current, subjects::delete_version),
+    ("GET", "/subjects/{subject}/versions/{version}/schema", Reading, Recent, subjects::text),
+    ("GET", "/subjects/{subject}/versions/{version}/referencedby", Reading, Recent, subjects::referrers),
+    ("POST", "/subjects/{subject}/versions/{version}/tags", Change, Current, subjects::change_contract),
+    ("POST", "/compatibility/subjects/{subject}/versions", Reading, Current, check::check),
+    ("POST", "/compatibility/subjects/{subject}/versions/{version}", Reading, Current, check::check),
+    ("GET", "/config", Reading, Recent, settings::config),
+    ("PUT", "/config", Change, Current, settings::change_config),
+    ("DELETE", "/config", Change, Current, settings::delete_config),
+    ("GET", "/config/{subject}", Reading, Recent, settings::config),
+    ("PUT", "/config/{subject}", Change, Current, settings::change_config),
+    ("DELETE", "/config/{subject}", Change, Current, settings::delete_config),
+    ("GET", "/mode", Reading, Recent, settings::mode),
+    ("PUT", "/mode", Change, Current, settings::change_mode),
+    ("DELETE", "/mode", Change, Current, settings::delete_mode),
+    ("GET", "/mode/{subject}", Reading, Recent, settings::mode),
+    ("PUT", "/mode/{subject}", Change, Current, settings::change_mode),
+    ("DELETE", "/mode/{subject}", Change, Current, settings::delete_mode),
+    ("GET", "/contexts", Reading, Recent, settings::contexts),
+    ("DELETE", ONE_CONTEXT, Change, Current, settings::delete_context),
+    ("GET", "/v1/metadata/id", Reading, Nothing, server::id),
+    ("GET", "/v1/metadata/version", Reading, Nothing, server::version),
+    ("GET", "/v1/metadata/deployment", Reading, Nothing, server::deployment),
+    ("GET", "/associations/resources/{resource}", Reading, Nothing, server::associations),
+    ("GET", "/associations/resources/{resource}/{name}", Reading, Nothing, server::associations),
+    ("GET", "/associations/subjects/{subject}", Reading, Nothing, server::associations),
 ];
 
 struct Endpoint {
@@ -80,7 +81,7 @@ struct Endpoint {
 }
 
 pub fn add_routes(routes: &mut Routes, service: &Arc<Service>) {
-    for &(method, path, need, handler) in ROUTES {
+    for &(method, path, class, need, handler) in ROUTES {
         let service = service.clone();
         let mut section = Section {
             routes,
@@ -97,7 +98,7 @@ pub fn add_routes(routes: &mut Routes, service: &Arc<Service>) {
                 handler,
             }),
         };
-        section.add(method.parse().expect("a method"), path, serve);
+        section.add(method.parse().expect("a method"), path, class, serve);
     }
 }
 

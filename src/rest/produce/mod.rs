@@ -21,6 +21,7 @@ use std::sync::Arc;
 use self::writer::Producer;
 use klamm_base::metrics::http::Part;
 use klamm_registry::Registry;
+use klamm_web::Class::Producing;
 use klamm_web::{Method, Routes, Section, media};
 
 pub fn add_routes(routes: &mut Routes, registry: Option<Arc<Registry>>) {
@@ -32,12 +33,18 @@ pub fn add_routes(routes: &mut Routes, registry: Option<Arc<Registry>>) {
         state: Arc::new(Producer::new(registry)),
     };
     for path in ["/topics/{topic}", "/topics/{topic}/partitions/{partition}"] {
-        section.add(Method::POST, path, v2::produce).records_for = Some("topic");
+        section
+            .add(Method::POST, path, Producing, v2::produce)
+            .records_for = Some("topic");
     }
     section.media_type = media::JSON;
     section.prefixes = crate::v3::PREFIXES;
     let path = "/clusters/{cluster_id}/topics/{topic_name}/records";
-    section.add(Method::POST, path, stream::produce).records_for = Some("topic_name");
+    section
+        .add(Method::POST, path, Producing, stream::produce)
+        .records_for = Some("topic_name");
     let path = "/clusters/{cluster_id}/topics/{topic_name}/records:batch";
-    section.add(Method::POST, path, batch::produce).records_for = Some("topic_name");
+    section
+        .add(Method::POST, path, Producing, batch::produce)
+        .records_for = Some("topic_name");
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use klamm_base::metadata::access::AclOperation;
 use klamm_base::metrics::http::Part;
-use klamm_web::{Method, On, Routes, Section, media};
+use klamm_web::{Class, Method, On, Routes, Section, media};
 
 /// Confluent Cloud and Confluent Server have the second one.
 pub const PREFIXES: &[&str] = &["/v3", "/kafka/v3"];
@@ -31,58 +31,58 @@ pub fn add_routes(routes: &mut Routes) {
         prefixes: PREFIXES,
         state: Arc::new(()),
     };
-    section.add(Method::GET, "/clusters", clusters::clusters);
+    section.add(Method::GET, "/clusters", Class::Reading, clusters::clusters);
     macro_rules! add {
-        ($($method:ident $handler:path $(, $operation:ident on $on:ident)?: $($path:literal)+;)*) => {$(
+        ($($method:ident $class:ident $handler:path $(, $operation:ident on $on:ident)?: $($path:literal)+;)*) => {$(
             for path in [$(concat!("/clusters/{cluster_id}", $path)),+] {
-                section.add(Method::$method, path, $handler)$(.needs(AclOperation::$operation, $on))?;
+                section.add(Method::$method, path, Class::$class, $handler)$(.needs(AclOperation::$operation, $on))?;
             }
         )*};
     }
     add! {
-        GET clusters::clusters: "";
-        GET clusters::brokers: "/brokers" "/brokers/{broker_id}";
+        GET Reading clusters::clusters: "";
+        GET Reading clusters::brokers: "/brokers" "/brokers/{broker_id}";
 
-        GET acls::search, Describe on CLUSTER: "/acls";
-        POST acls::create, Alter on CLUSTER: "/acls";
-        POST acls::create_batch, Alter on CLUSTER: "/acls:batch";
-        DELETE acls::delete, Alter on CLUSTER: "/acls";
+        GET Reading acls::search, Describe on CLUSTER: "/acls";
+        POST Change acls::create, Alter on CLUSTER: "/acls";
+        POST Change acls::create_batch, Alter on CLUSTER: "/acls:batch";
+        DELETE Change acls::delete, Alter on CLUSTER: "/acls";
 
-        GET topics::get, Describe on TOPIC: "/topics" "/topics/{topic_name}";
-        POST topics::create, Create on TOPICS_IN_BODY: "/topics";
-        PATCH topics::add_partitions, Alter on TOPIC: "/topics/{topic_name}";
-        DELETE topics::delete, Delete on TOPIC: "/topics/{topic_name}";
+        GET Reading topics::get, Describe on TOPIC: "/topics" "/topics/{topic_name}";
+        POST Change topics::create, Create on TOPICS_IN_BODY: "/topics";
+        PATCH Change topics::add_partitions, Alter on TOPIC: "/topics/{topic_name}";
+        DELETE Change topics::delete, Delete on TOPIC: "/topics/{topic_name}";
 
-        GET configs::get, DescribeConfigs on CLUSTER:
+        GET Reading configs::get, DescribeConfigs on CLUSTER:
             "/broker-configs" "/broker-configs/{name}"
             "/brokers/{broker_id}/configs" "/brokers/{broker_id}/configs/{name}";
-        PUT configs::set, AlterConfigs on CLUSTER:
+        PUT Change configs::set, AlterConfigs on CLUSTER:
             "/broker-configs/{name}" "/brokers/{broker_id}/configs/{name}";
-        DELETE configs::reset, AlterConfigs on CLUSTER:
+        DELETE Change configs::reset, AlterConfigs on CLUSTER:
             "/broker-configs/{name}" "/brokers/{broker_id}/configs/{name}";
-        POST configs::alter, AlterConfigs on CLUSTER:
+        POST Change configs::alter, AlterConfigs on CLUSTER:
             "/broker-configs:alter" "/brokers/{broker_id}/configs:alter";
-        GET configs::of_all_brokers, DescribeConfigs on CLUSTER: "/brokers/-/configs";
+        GET Reading configs::of_all_brokers, DescribeConfigs on CLUSTER: "/brokers/-/configs";
 
-        GET configs::get, DescribeConfigs on TOPIC:
+        GET Reading configs::get, DescribeConfigs on TOPIC:
             "/topics/{topic_name}/configs" "/topics/{topic_name}/configs/{name}";
-        PUT configs::set, AlterConfigs on TOPIC: "/topics/{topic_name}/configs/{name}";
-        DELETE configs::reset, AlterConfigs on TOPIC: "/topics/{topic_name}/configs/{name}";
-        POST configs::alter, AlterConfigs on TOPIC: "/topics/{topic_name}/configs:alter";
-        GET configs::of_all_topics: "/topics/-/configs";
-        POST configs::alter_topics, AlterConfigs on TOPICS_IN_BODY: "/topics/-/configs:alter";
+        PUT Change configs::set, AlterConfigs on TOPIC: "/topics/{topic_name}/configs/{name}";
+        DELETE Change configs::reset, AlterConfigs on TOPIC: "/topics/{topic_name}/configs/{name}";
+        POST Change configs::alter, AlterConfigs on TOPIC: "/topics/{topic_name}/configs:alter";
+        GET Reading configs::of_all_topics: "/topics/-/configs";
+        POST Change configs::alter_topics, AlterConfigs on TOPICS_IN_BODY: "/topics/-/configs:alter";
 
-        GET partitions::get, Describe on TOPIC:
+        GET Reading partitions::get, Describe on TOPIC:
             "/topics/{topic_name}/partitions"
             "/topics/{topic_name}/partitions/{partition_id}";
-        GET partitions::offsets, Describe on TOPIC:
+        GET Reading partitions::offsets, Describe on TOPIC:
             "/topics/{topic_name}/partitions/{partition_id}/offset";
-        GET partitions::replicas, Describe on TOPIC:
+        GET Reading partitions::replicas, Describe on TOPIC:
             "/topics/{topic_name}/partitions/{partition_id}/replicas"
             "/topics/{topic_name}/partitions/{partition_id}/replicas/{broker_id}";
-        GET partitions::replicas_of_broker: "/brokers/{broker_id}/partition-replicas";
+        GET Reading partitions::replicas_of_broker: "/brokers/{broker_id}/partition-replicas";
         // Confluent's lists have the plural in their links.
-        GET partitions::reassignments, Describe on CLUSTER:
+        GET Reading partitions::reassignments, Describe on CLUSTER:
             "/topics/-/partitions/-/reassignment"
             "/topics/-/partitions/-/reassignments"
             "/topics/{topic_name}/partitions/-/reassignment"
@@ -90,18 +90,18 @@ pub fn add_routes(routes: &mut Routes) {
             "/topics/{topic_name}/partitions/{partition_id}/reassignment"
             "/topics/{topic_name}/partitions/{partition_id}/reassignments";
 
-        GET groups::list: "/consumer-groups";
-        GET groups::get, Describe on GROUP: "/consumer-groups/{consumer_group_id}";
-        GET groups::consumers, Describe on GROUP:
+        GET Reading groups::list: "/consumer-groups";
+        GET Reading groups::get, Describe on GROUP: "/consumer-groups/{consumer_group_id}";
+        GET Reading groups::consumers, Describe on GROUP:
             "/consumer-groups/{consumer_group_id}/consumers"
             "/consumer-groups/{consumer_group_id}/consumers/{consumer_id}";
-        GET groups::assignments, Describe on GROUP:
+        GET Reading groups::assignments, Describe on GROUP:
             "/consumer-groups/{consumer_group_id}/consumers/{consumer_id}/assignments"
             "/consumer-groups/{consumer_group_id}/consumers/{consumer_id}/assignments/{topic_name}/partitions/{partition_id}";
-        GET groups::lags, Describe on GROUP:
+        GET Reading groups::lags, Describe on GROUP:
             "/consumer-groups/{consumer_group_id}/lags"
             "/consumer-groups/{consumer_group_id}/lags/{topic_name}/partitions/{partition_id}";
-        GET groups::lag_summary, Describe on GROUP:
+        GET Reading groups::lag_summary, Describe on GROUP:
             "/consumer-groups/{consumer_group_id}/lag-summary";
     }
 }

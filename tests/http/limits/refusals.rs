@@ -17,7 +17,7 @@ fn read_only_console_refuses_changes_and_other_clients_can_still_make_them() {
     let http = Http::to(node.address());
     let routes = secured::routes(&node);
     let of_console = routes.iter().filter(|it| it.part == Part::Console);
-    let changes: Vec<_> = of_console.filter(|it| !it.is_reading).collect();
+    let changes: Vec<_> = of_console.filter(|it| it.has_effect()).collect();
     assert!(changes.len() > 5);
     for route in changes {
         let path = format!("{}{}?name=t", route.prefixes[0], route.path);
