@@ -101,7 +101,11 @@ fn decisions_by_hand_outlast_the_controller() {
         .with_timeout_ms(30_000)
         .with_voter_id(5)
         .with_voter_directory_id(dir(5));
-    assert_eq!(cluster.connect(3).call(0, &add).error_code, 0);
+    let added = cluster.wait_for("node 5 has caught up", || {
+        let answer = error(cluster.connect(3).call(0, &add).error_code);
+        (answer != Some(ErrorCode::RequestTimedOut)).then_some(answer)
+    });
+    assert_eq!(added, None);
     assert_eq!(cluster.voters().unwrap().1, [1, 2, 3, 5]);
 
     // The controller loses its vote, and is killed as soon as that is decided.
