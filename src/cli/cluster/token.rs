@@ -14,6 +14,7 @@ use crate::output::{Format, note};
 use klamm_base::ErrorCode;
 use klamm_base::words::quoted;
 use klamm_client::Client;
+use klamm_client::cluster::Topics;
 use klamm_network::connection::Address;
 use klamm_network::peer::own_address::is_loopback;
 use klamm_network::peer::secret::{Secret, Secrets};
@@ -74,7 +75,16 @@ impl Token {
             let text = || format!("Wrote a new secret and the current one to {path}.\n{steps}");
             return format.print(&serde_json::json!({ "file": path }), text);
         }
-        let mut answer = answer(&address, &token.secret, self.to.as_deref(), security);
+        let brokers = client.metadata(Topics::None, false).await?.brokers;
+        let ports = brokers.values().map(|it| it.address.port);
+        let last_port = ports.fold(port, u16::max);
+        let mut answer = answer(
+            &address,
+            last_port,
+            &token.secret,
+            self.to.as_deref(),
+            security,
+        );
         let options = token
             .audit_configs
             .iter()
@@ -145,8 +155,14 @@ enum Security {
     Configured,
 }
 
-/// A node on the same machine needs no secret, unless the cluster is secured.
-fn answer(address: &Address, secret: &str, file: Option<&Path>, security: Security) -> Answer {
+/// A node on the same machine needs no secret, unless the cluster is secured. It gets the port after `last_port`.
+fn answer(
+    address: &Address,
+    last_port: u16,
+    secret: &str,
+    file: Option<&Path>,
+    security: Security,
+) -> Answer {
     let is_local = is_loopback(&address.host);
     let serve = match security {
         Security::None => "klamm serve",
@@ -158,7 +174,7 @@ fn answer(address: &Address, secret: &str, file: Option<&Path>, security: Securi
         None if is_local && security == Security::None => format!("--join {address}"),
         None => format!("--join {address}/{secret}"),
     };
-    let other = address.port.checked_add(1).unwrap_or(9092);
+    let other = last_port.checked_add(1).unwrap_or(9092);
     let place = match security {
         _ if is_local => format!(" --listen 127.0.0.1:{other} --data klamm-data-{other}"),
         Security::Configured => String::new(),
@@ -177,7 +193,7 @@ mod tests {
 
     fn command(host: &str, file: Option<&str>, security: Security) -> String {
         let (address, file) = (Address::new(host, 9092), file.map(Path::new));
-        answer(&address, "0123456789abcdef", file, security).command
+        answer(&address, 9092, "0123456789abcdef", file, security).command
     }
 
     #[test]
