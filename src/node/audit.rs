@@ -1,9 +1,10 @@
 //! The two tasks of the audit log: one writes its buffer, and one copies the buffer to the topic.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -12,9 +13,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
+use klamm_base::audit::AuditLog;
 use klamm_base::audit::topic::{AUDIT, SINCE_LEVEL, is_taken};
-use klamm_base::audit::{AuditLog, Chunk};
 use klamm_base::concerns::Concern;
+use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::ResourceType;
 use klamm_base::tasks::blocking;
 use klamm_broker::Broker;
@@ -38,7 +40,9 @@ const LAST_COPY: Duration = Duration::from_secs(1);
 pub(super) struct Audit {
     broker: Arc<Broker>,
     log: Arc<AuditLog>,
+    /// Wakes the copying task after each attempt to write.
     written: Notify,
+    has_reported_missing_buffer: AtomicBool,
     /// Why the last write has failed.
     write_error: parking_lot::Mutex<Option<String>>,
     /// Since when the copy has waited, and the last reason.
@@ -51,24 +55,29 @@ impl Audit {
             broker,
             log,
             written: Notify::new(),
+            has_reported_missing_buffer: AtomicBool::new(false),
             write_error: Default::default(),
             delay: Default::default(),
         })
     }
 
-    /// Never returns. It needs no cluster, so it runs from before the first client.
-    pub async fn keep_writing(&self) {
+    /// Never returns. It needs no cluster, so it can run before the node has joined.
+    pub async fn keep_buffering(self: Arc<Self>) {
+        tokio::join!(self.keep_writing(), self.keep_watching());
+    }
+
+    async fn keep_writing(&self) {
         loop {
             if self.log.has_work() {
                 let log = self.log.clone();
                 let error = blocking(move || log.write()).await.err();
                 let has_failed = error.is_some();
                 *self.write_error.lock() = error.map(|it| it.to_string());
+                self.written.notify_one();
                 if has_failed {
                     sleep(TICK).await;
                     continue;
                 }
-                self.written.notify_one();
             }
             if timeout(TICK, self.log.queued.notified()).await.is_ok() {
                 let _ = timeout(LINGER, self.log.urgent.notified()).await;
@@ -76,8 +85,8 @@ impl Audit {
         }
     }
 
-    /// Never returns. A hanging disk or a missing leader stops the other two tasks, but not this one.
-    pub async fn keep_watching(&self) {
+    /// A hanging disk or a missing leader stops the writing and the copying, but not this.
+    async fn keep_watching(&self) {
         let (id, metrics) = (self.broker.id, &self.broker.metrics.audit);
         let (mut dropped, mut dropped_at) = (0, None);
         loop {
@@ -185,17 +194,31 @@ impl Audit {
     async fn copy_chunk(&self, client: &Arc<Client>) -> Result<bool, String> {
         let log = self.log.clone();
         let read = blocking(move || log.uncopied()).await;
+        if !matches!(read, Ok(Some(_))) {
+            self.report_missing_buffer(client).await?;
+        }
         let Some(chunk) = read.map_err(|error| format!("the buffer cannot be read: {error}"))?
         else {
             return Ok(false);
         };
         self.prepare_topic().await?;
-        produce(client, &chunk).await?;
+        produce(client, &chunk.records).await?;
         let log = self.log.clone();
         let freed = blocking(move || log.copied(&chunk)).await;
         freed.map_err(|error| format!("the buffer cannot be written: {error}"))?;
         self.apply_retention().await;
         Ok(true)
+    }
+
+    async fn report_missing_buffer(&self, client: &Arc<Client>) -> Result<(), String> {
+        if !self.has_reported_missing_buffer.load(Relaxed)
+            && let Some(record) = self.log.missing_buffer()
+        {
+            self.prepare_topic().await?;
+            produce(client, &[record]).await?;
+            self.has_reported_missing_buffer.store(true, Relaxed);
+        }
+        Ok(())
     }
 
     async fn prepare_topic(&self) -> Result<(), String> {
@@ -254,7 +277,7 @@ impl Audit {
 }
 
 /// A retry can repeat records. Their ids tell.
-async fn produce(client: &Arc<Client>, chunk: &Chunk) -> Result<(), String> {
+async fn produce(client: &Arc<Client>, records: &[(TimestampMs, Bytes)]) -> Result<(), String> {
     let options = ProducerOptions {
         idempotent: false,
         compression: Codec::Lz4.into(),
@@ -263,7 +286,7 @@ async fn produce(client: &Arc<Client>, chunk: &Chunk) -> Result<(), String> {
     };
     let opened = Producer::open(client.clone(), AUDIT, options).await;
     let (producer, mut deliveries) = opened.map_err(|error| error.to_string())?;
-    for (timestamp, json) in &chunk.records {
+    for (timestamp, json) in records {
         let record = NewRecord {
             timestamp: *timestamp,
             key: None,
@@ -278,7 +301,7 @@ async fn produce(client: &Arc<Client>, chunk: &Chunk) -> Result<(), String> {
         delivery.result.map_err(|error| error.to_string())?;
         delivered += delivery.records;
     }
-    if delivered < chunk.records.len() {
+    if delivered < records.len() {
         return Err("the producer has ended early".into());
     }
     Ok(())

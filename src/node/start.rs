@@ -262,15 +262,9 @@ impl Start {
             replicas,
         );
         let audit = log.map(|log| Audit::new(broker.clone(), log));
-        if let Some(audit) = audit.clone() {
-            let writing = async move { tokio::join!(audit.keep_writing(), audit.keep_watching()) };
-            self.vital(
-                "audit-buffer",
-                self.stop
-                    .clone()
-                    .run_until_cancelled_owned(writing)
-                    .map(drop),
-            );
+        // Other nodes may ask to join before this one has, which is a change.
+        if config.audit.is_enabled {
+            self.buffer_audit_records(audit.as_ref());
         }
         self.restarting("peer-watch", &broker, others::watch);
         // Nodes may need the dynamic values of TLS to reach each other.
@@ -354,6 +348,10 @@ impl Start {
                 return Err(error);
             }
         };
+        // A node that was refused has not run without its log.
+        if !config.audit.is_enabled {
+            self.buffer_audit_records(audit.as_ref());
+        }
         stages::keep_security(&broker, &*self.launch.machine.disk, &self.data_dirs[0]);
         self.listen_for_recall(&broker, &config);
         self.spawn_tasks(&broker, epoch, own, registration, places);
@@ -393,6 +391,14 @@ impl Start {
             publisher: Some(publisher),
             first_start: None,
         })
+    }
+
+    fn buffer_audit_records(&self, audit: Option<&Arc<Audit>>) {
+        if let Some(audit) = audit.cloned() {
+            let stop = self.stop.clone();
+            let buffering = stop.run_until_cancelled_owned(audit.keep_buffering());
+            self.vital("audit-buffer", buffering.map(drop));
+        }
     }
 
     /// A node that is alone may belong to a cluster that has not called yet.

@@ -67,6 +67,10 @@ fn failed_buffer_stops_only_required_changes_and_recovers_by_itself() {
         ],
     );
     at.ok(&format!("topic create n1 {admin}"));
+    // The process that has created n0 never got a buffer.
+    let check = at.run(&format!("audit --check {admin}"));
+    let gaps = check.stdout.matches("started without a buffer").count();
+    assert_eq!((check.code, gaps), (Some(1), 1), "{}", check.stdout);
 }
 
 #[test]

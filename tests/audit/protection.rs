@@ -133,6 +133,22 @@ fn log_is_not_turned_off_by_accident_and_the_time_without_it_is_a_gap() {
 }
 
 #[test]
+fn start_that_the_cluster_refuses_is_no_gap() {
+    let mut nodes = Launch::with(&ON).start_cluster(3);
+    let at = terminal(nodes[0].bootstrap());
+    nodes[0].wait_until_it_says("any one may fail");
+    nodes[2].stop();
+    Launch::with(&["audit.enable=false"])
+        .data(nodes[2].data())
+        .refused()
+        .says(&["more open"]);
+    nodes[2].start_again();
+    eventually("a check without a gap", || {
+        (at.run("audit --check").code == Some(0)).then_some(())
+    });
+}
+
+#[test]
 fn restore_names_its_source_and_does_not_bypass_the_rule_for_the_log() {
     let bucket = Directory::new();
     let broker = launch(&[&bucket.setting(), "audit.access.topics=*"]).start();

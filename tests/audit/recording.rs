@@ -9,6 +9,7 @@ use super::{launch, login, terminal};
 use crate::authorization::rights::log_in;
 use crate::http::client::Http;
 use crate::support::Client;
+use crate::support::everyday::batch;
 use crate::support::process::Launch;
 
 #[test]
@@ -42,9 +43,11 @@ fn logins_changes_denials_and_access_are_recorded() {
         "config alter --broker 1 --add-config ssl.key.password=hunter2 {admin}"
     ));
     at.ok(&format!("topic add-partitions other --num 1 {admin}"));
+    at.ok(&format!("topic reassign other:0 --replicas 1 {admin}"));
     at.ok(&format!("quota set ann --produce 1MiB {admin}"));
     let mut client = Client::connect(broker.address());
     log_in(&mut client, "admin");
+    let _ = client.try_produce("_schemas", 0, 1, batch(&[b"{}"]));
     let resource = AlterConfigsResource::default()
         .with_resource_type(2)
         .with_resource_name("new".into());
@@ -77,6 +80,8 @@ fn logins_changes_denials_and_access_are_recorded() {
             "User:admin change Success ResetOffsets group:billing topic:salaries",
             "User:admin change Success AlterSchemas subject:s",
             "User:admin change Unknown IncrementalAlterConfigs node:1",
+            "User:admin access Success WRITE topic:_schemas",
+            "User:admin change Success Balance topic:other",
             "User:admin change Success CreatePartitions topic:other",
             "User:admin change Success AlterClientQuotas quota:user=ann",
             "User:admin change Success AlterConfigs topic:new",

@@ -175,7 +175,9 @@ impl<'a> Rights<'a> {
         let intern = call(Http::to(self.node.address()).with("authorization", &bearer));
         let before = self.changes_of_admin();
         let admin = call(user(self.node, "admin"));
-        if (self.changes_of_admin() > before) != (route.class == Class::Change) {
+        let is_recorded = self.changes_of_admin() > before;
+        // The commit of a consumer can be a reset.
+        if is_recorded != (route.class == Class::Change) && route.class != Class::Routine {
             self.misclassed.push(format!("{method} {path}"));
         }
         assert_eq!(intern.status, bob.status, "{method} {path}: {intern:?}");

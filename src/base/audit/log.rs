@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::{Notify, oneshot};
@@ -14,7 +15,7 @@ use uuid::Uuid;
 
 use super::buffer::{Chunk, FILE_NAME};
 use super::counting::{Counting, Tally};
-use super::ocsf::operations;
+use super::ocsf::{self, operations};
 use super::record::{Class, Client, Entry, Outcome, Record};
 use super::writer::Writer;
 use crate::config::def::audit::AuditConfig;
@@ -54,7 +55,9 @@ pub struct AuditLog {
     writer: Mutex<Writer>,
     /// Set from an error or a timeout until the next successful write. Changes do not wait then.
     has_failed: AtomicBool,
+    node: BrokerId,
     incarnation: Uuid,
+    started: TimestampMs,
     /// The last sequence numbers of this process in the buffer, and in the topic.
     written: AtomicU64,
     copied: AtomicU64,
@@ -121,6 +124,7 @@ impl AuditLog {
         let log = Self {
             config: config.clone(),
             max_bytes,
+            started: clock.wall_ms(),
             clock,
             metrics,
             counting: Mutex::new(Counting::new(max_bytes)),
@@ -133,6 +137,7 @@ impl AuditLog {
                 capacity,
             )),
             has_failed: AtomicBool::new(false),
+            node,
             incarnation,
             written: AtomicU64::new(0),
             copied: AtomicU64::new(0),
@@ -321,6 +326,18 @@ impl AuditLog {
     /// Whether a write has failed, or takes very long.
     pub fn has_failed(&self) -> bool {
         self.has_failed.load(Relaxed)
+    }
+
+    /// A record for the topic itself, while this process has failed to write any to the buffer. If it never succeeds,
+    /// nothing else shows that it has run.
+    pub fn missing_buffer(&self) -> Option<(TimestampMs, Bytes)> {
+        if !self.has_failed() || self.written.load(Relaxed) > 0 {
+            return None;
+        }
+        let mut entry = self.of_node(operations::WITHOUT_BUFFER);
+        (entry.time, entry.record.outcome) = (self.started, Outcome::Failed);
+        let json = ocsf::write(&entry, self.node, self.incarnation, 0);
+        Some((entry.time, json.into()))
     }
 
     /// The oldest records that the topic lacks. Blocks on the disk.

@@ -9,7 +9,7 @@
 //! - the first record of a change is on disk before the change begins, unless the buffer has failed
 //! - all other records never wait, and never fail their request
 //! - a record leaves the buffer only after the topic has it
-//! - every loss shows as a missing sequence number, a record of the drop, or an unclean stop
+//! - every loss shows as a missing sequence number, a record of the drop or of a missing buffer, or an unclean stop
 //! - records that any client can cause never use the second half of the buffer
 
 mod buffer;

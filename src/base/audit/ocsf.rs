@@ -11,6 +11,8 @@ pub mod operations {
     pub const START: &str = "Start";
     pub const STOP: &str = "Stop";
     pub const DROP: &str = "DropRecords";
+    /// Has the sequence number 0, and comes before the start of its process.
+    pub const WITHOUT_BUFFER: &str = "StartWithoutBuffer";
 }
 
 /// What a node knows of its previous process, in the record of its start.

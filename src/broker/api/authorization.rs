@@ -13,9 +13,10 @@ use super::session::{Context, Session};
 use super::table;
 use crate::doctor::causes::access::denied;
 use klamm_base::ErrorCode;
-use klamm_base::metadata;
+use klamm_base::audit::topic::AUDIT;
 use klamm_base::metadata::access::AclOperation::{self, *};
 use klamm_base::metadata::access::AclResourceType::{self, *};
+use klamm_base::{metadata, own_topics};
 use klamm_network::security::authorizer::{Authorizer, Requester, Rule, Verdict};
 
 /// The name of the cluster in ACLs (`Resource.CLUSTER_NAME`).
@@ -64,14 +65,20 @@ impl Session {
         let is_allowed = self.may(operation, Topic, topic);
         if let Some(log) = &self.broker.audit
             && is_allowed
-            && log.config.records_access_to(topic)
+            && (log.config.records_access_to(topic) || operation == Write && self.has_state(topic))
+            && !self.is_member()
         {
             self.audit_access(operation, topic, || self.rule(operation, Topic, topic).1);
         }
         is_allowed
     }
 
-    /// Whether [`may_use`](Self::may_use) has anything to do.
+    /// Whether the records of a topic change schemas or offsets, without the request that would be recorded.
+    fn has_state(&self, topic: &str) -> bool {
+        topic != AUDIT && own_topics::is_own(topic, &self.broker.config().http.registry_topic)
+    }
+
+    /// Whether [`may_use`](Self::may_use) has anything to do for a read.
     #[inline]
     pub fn is_watched(&self) -> bool {
         let audit = self.broker.audit.as_ref();

@@ -28,8 +28,8 @@ struct Process {
     ranges: BTreeMap<u64, (u64, TimestampMs, TimestampMs)>,
     /// Set by the record of its start.
     last_stop: Option<Option<LastStop>>,
-    /// Its only record says that the log is off.
-    is_off: bool,
+    /// What it has started without, if its only record says so.
+    lacks: Option<&'static str>,
 }
 
 impl Process {
@@ -80,7 +80,7 @@ impl Continuity {
                 incarnation,
                 ranges: BTreeMap::new(),
                 last_stop: None,
-                is_off: false,
+                lacks: None,
             }),
         };
         if !process.add(sequence, line.time) {
@@ -90,7 +90,11 @@ impl Continuity {
             _ if !line.is(Class::Node) => {}
             operations::START => {
                 process.last_stop = Some(line.unmapped.last_stop);
-                process.is_off = !line.unmapped.is_enabled;
+                process.lacks = (!line.unmapped.is_enabled).then_some("its audit log");
+            }
+            // With the record of its start, the buffer has got the others, too.
+            operations::WITHOUT_BUFFER if process.last_stop.is_none() => {
+                process.lacks = Some("a buffer for its audit log");
             }
             operations::DROP => {
                 let count = records(line.count.unwrap_or(0));
@@ -123,14 +127,14 @@ impl Continuity {
                 let is_cut_off = index == 0 && self.begins_late;
                 let (earlier, later) = processes.split_at(index);
                 gaps.extend(gaps_within(*node, process, is_cut_off));
-                if earlier.last().is_some_and(|it| it.is_off) {
+                if earlier.last().is_some_and(|it| it.lacks.is_some()) {
                     continue;
                 }
                 gaps.extend(gaps_before(*node, process, earlier, is_cut_off));
-                if process.is_off {
+                if let Some(what) = process.lacks {
                     let began = shown(process.first_time());
-                    let text = format!("Node {node} started without its audit log at {began}");
-                    let next = later.iter().find(|it| !it.is_off);
+                    let text = format!("Node {node} started without {what} at {began}");
+                    let next = later.iter().find(|it| it.lacks.is_none());
                     gaps.push(match next.map(Process::first_time) {
                         Some(end) => (end, format!("{text}, and with it at {}.", shown(end))),
                         None => (TimestampMs::MAX, format!("{text}.")),
@@ -217,7 +221,7 @@ mod tests {
         let new = records.iter().filter(|(process, sequence)| {
             let line: Line = serde_json::from_value(json!({
                 "metadata": {"uid": format!("1.{process:032x}.{sequence}"), "event_code": "node"},
-                "api": {"operation": if *sequence == 1 { "Start" } else { "Other" }},
+                "api": {"operation": match sequence { 0 => "StartWithoutBuffer", 1 => "Start", _ => "Other" }},
                 "unmapped": {"audit.enable": true, "last_stop": if *process == 2 { &last_stop } else { &Value::Null }},
             }))
             .unwrap();
@@ -252,6 +256,9 @@ mod tests {
             (3, vec![])
         );
         assert_eq!(read(true, &[(2, 1)], stop(5, true)), (1, vec![]));
+        for late_buffer in [[(1, 0), (1, 1), (1, 2)], [(1, 1), (1, 0), (1, 2)]] {
+            assert_eq!(read(false, &late_buffer, json!(null)), (3, vec![]));
+        }
     }
 
     #[test]
@@ -296,6 +303,8 @@ mod tests {
             (&[(2, 1)], stop(2, true), "lacks 2 records"),
             (&[(1, 1), (2, 1)], stop(1, false), "did not stop cleanly"),
             (&[(1, 1), (3, 1)], json!(null), "with a new disk"),
+            (&[(3, 0), (2, 1)], json!(null), "without a buffer"),
+            (&[(1, 1), (3, 0), (2, 1)], stop(1, true), "without a buffer"),
             (
                 &[(1, 1), (1, 2), (2, 1)],
                 stop(1, true),

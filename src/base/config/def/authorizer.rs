@@ -1,7 +1,6 @@
 //! Access control.
 
 use super::keys;
-use crate::metadata::access::principals::has_type;
 
 /// The values of `authorizer.class.name`: Kafka's, and a short form.
 const STANDARD: &[&str] = &[
@@ -39,9 +38,13 @@ impl AuthorizerConfig {
 
     /// The entries that no client matches. The name of a certificate can have commas, too.
     pub fn misspelled_super_users(&self) -> impl Iterator<Item = &str> {
-        let is_list = |it: &str| it.split(',').skip(1).map(str::trim_start).any(has_type);
+        let has_type = |text: &str| {
+            ["User:", "Group:"]
+                .iter()
+                .any(|it| text.trim_start().starts_with(it))
+        };
         self.super_users()
-            .filter(move |it| !has_type(it) || is_list(it))
+            .filter(move |it| !has_type(it) || it.split(',').skip(1).any(has_type))
     }
 }
 

@@ -5,7 +5,7 @@ pub const USER: &str = "User:";
 pub const GROUP: &str = "Group:";
 pub const EVERYBODY: &str = "User:*";
 
-pub fn has_type(text: &str) -> bool {
+fn has_type(text: &str) -> bool {
     text.starts_with(USER) || text.starts_with(GROUP)
 }
 

@@ -65,7 +65,10 @@ changes! {
         changed.add_with(Alter, Topic, &topic.name, &format!("{} partitions", topic.count));
     }, [results => name];
     DeleteRecordsRequest, |asked, changed| for topic in &asked.topics {
-        let ends = topic.partitions.iter().map(|it| format!("{} before {}", it.partition_index, it.offset));
+        let ends = topic.partitions.iter().map(|it| match it.offset {
+            -1 => format!("{} before its end", it.partition_index),
+            offset => format!("{} before {offset}", it.partition_index),
+        });
         changed.add_with(Delete, Topic, &topic.name, &format!("partition {}", joined(ends)));
     }, [topics => name / partitions];
     AlterConfigsRequest, |asked, changed| for it in asked.resources.iter().filter(|_| !asked.validate_only) {
@@ -158,10 +161,7 @@ changes! {
     };
     BalanceRequest, |asked, changed| match balance::Action::from_code(asked.action) {
         None | Some(balance::Action::Describe) => {}
-        Some(action) => {
-            let change = format!("{action:?}: nodes [{}], {} moves", joined(&asked.nodes), asked.moves.len());
-            changed.add_with(Alter, Cluster, CLUSTER_NAME, &change);
-        }
+        Some(action) => changed.add_balance(action, asked),
     };
     AlterLinksRequest, |asked, changed| if let Some(action) = links::Action::from_code(asked.action) && !asked.is_dry_run {
         let lists = [("from", &asked.servers), ("topics", &asked.topics), ("groups", &asked.groups)];
@@ -209,6 +209,32 @@ impl Changed<'_> {
                 let rule = self.rule(AlterConfigs, Cluster, CLUSTER_NAME);
                 self.push(Resource::new(kind, name).changing(change), rule);
             }
+        }
+    }
+
+    fn add_balance(&mut self, action: balance::Action, asked: &BalanceRequest) {
+        let rule = self.rule(Alter, Cluster, CLUSTER_NAME);
+        let image = self.session.broker.metadata.image();
+        let of_moves = asked.moves.iter().map(|it| {
+            let name = match image.topic_by_id(it.topic_id) {
+                Some(topic) => topic.name.to_string(),
+                None => uuid64::to_string(it.topic_id),
+            };
+            let (partition, replicas) = (it.partition, joined(&it.replicas));
+            Resource::new("topic", &name)
+                .changing(&format!("{action:?} partition {partition}: {replicas}"))
+        });
+        let of_nodes = asked
+            .nodes
+            .iter()
+            .map(|id| Resource::new("node", &id.to_string()));
+        let is_general = asked.moves.is_empty() && asked.nodes.is_empty();
+        let of_cluster = is_general.then(|| Resource::new("cluster", CLUSTER_NAME));
+        let others = of_nodes
+            .chain(of_cluster)
+            .map(|it| it.changing(&format!("{action:?}")));
+        for resource in of_moves.chain(others) {
+            self.push(resource, rule.clone());
         }
     }
 
