@@ -295,11 +295,12 @@ impl AuditLog {
                 .scan(0, |sum, it| Some(std::mem::replace(sum, *sum + it.bytes())));
             let count = sizes.take_while(|before| *before < WRITE_BYTES).count();
             let written = writer.append(groups[..count].iter_mut().map(|it| &mut it.entries[..]));
+            // Before the queue shrinks, so that `is_copied` always finds the records in one of both.
+            self.written.store(writer.sequence(), Relaxed);
+            self.metrics.audit.buffered.store(writer.used(), Relaxed);
             result = written.map(|had_room| self.finish(groups.drain(..count).zip(had_room)));
         }
         self.has_failed.store(result.is_err(), Relaxed);
-        self.written.store(writer.sequence(), Relaxed);
-        self.metrics.audit.buffered.store(writer.used(), Relaxed);
         if result.is_err() {
             let mut queue = self.queue.lock();
             groups.append(&mut queue.groups);
