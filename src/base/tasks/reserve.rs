@@ -123,6 +123,8 @@ mod tests {
         let runtime = runtime_for(1).build().unwrap();
         let reserve = Reserve::hold_a_worker(runtime.handle());
         let deadline = Instant::now() + Duration::from_secs(60);
+        // An attempt fails while this test blocks the other worker. With equal pauses, each one could hit that time.
+        let mut pauses = [3, 11, 5, 7].into_iter().cycle();
         let (_block, has_run) = loop {
             assert!(Instant::now() < deadline, "both workers keep running");
             let yielding = Vec::from_iter((0..20).map(|_| runtime.spawn(yield_now())));
@@ -137,7 +139,7 @@ mod tests {
                 break (block, has_run);
             }
             drop(block);
-            std::thread::sleep(4 * TRIAL);
+            std::thread::sleep(pauses.next().unwrap() * TRIAL);
         };
         drop(reserve);
         has_run.recv_timeout(Duration::from_secs(60)).unwrap();
