@@ -97,3 +97,14 @@ fn token_is_told_on_the_machine_of_the_node() {
     assert_eq!(token["address"], json!(cluster.bootstrap()));
     assert!(token["secret"].as_str().unwrap().len() >= 16, "{token}");
 }
+
+#[test]
+fn token_suggests_a_port_above_those_of_all_nodes() {
+    let cluster = Cluster::start(3, &[]);
+    cluster.wait_for_members();
+    let ports = || cluster.nodes.iter().map(|it| it.address().port());
+    let at = Terminal::of(format!("127.0.0.1:{}", ports().min().unwrap()));
+    let command = at.ok("cluster token");
+    let free = format!("--listen 127.0.0.1:{} ", ports().max().unwrap() + 1);
+    assert!(command.contains(&free), "{command}");
+}
