@@ -46,3 +46,6 @@ class Image:
 
 IMAGE = Image.read("Dockerfile")
 TESTCONTAINERS_IMAGE = Image.read("Dockerfile", "testcontainers/Dockerfile")
+VOLUME_MODE = int(
+    re.findall(r"install -d -m (\d+)", (PACKAGING / "docker/Dockerfile").read_text())[0], 8
+)

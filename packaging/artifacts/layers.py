@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from . import notices
-from .dockerfile import IMAGE
+from .dockerfile import IMAGE, VOLUME_MODE
 from .project import PACKAGING, ROOT, Architecture, output
 from .tree import Tree
 
@@ -35,7 +35,7 @@ def system(work: Path, time: int) -> Tree:
     tree.directory("/root", 0o700)
     tree.directory("/home/nonroot", 0o700, IMAGE.user)
     tree.directory("/tmp", 0o1777)
-    tree.directory(IMAGE.volume, 0o750, IMAGE.user)
+    tree.directory(IMAGE.volume, VOLUME_MODE, IMAGE.user)
     # Not this machine's bundle, which may trust a company's own authorities.
     authorities, _ = unpack("ca-certificates", work)
     certificates = sorted(authorities.glob("usr/share/ca-certificates/mozilla/*.crt"))

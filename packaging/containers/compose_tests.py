@@ -5,6 +5,8 @@ import os
 from pathlib import Path
 from typing import Any
 
+from artifacts.dockerfile import VOLUME_MODE
+
 from .sandbox import (
     IMAGE,
     PACKAGING,
@@ -172,7 +174,43 @@ def variables_of_kafka_work(network: Network) -> None:
     assert "KLAMM_CLUSTER_SECRET" in secured.log()
 
 
+def mounts_of_kafka_are_not_ignored(network: Network) -> None:
+    own, other = new_volume(*IMAGE.user), new_volume(*IMAGE.user)
+    (WORK / "server.properties").write_text("num.partitions=3\n")
+    mounts = {"/var/lib/kafka/data": other, "/etc/kafka/server.properties": WORK / "server.properties"}
+    refused = docker_run(network, {}, {IMAGE.volume: own} | mounts)
+    assert refused.process and refused.process.wait(PATIENCE) == 2
+    assert all(path in refused.log() for path in mounts), refused.log()
+
+    first = docker_run(network, {}, {IMAGE.volume: own})
+    wait_until_healthy(first)
+    first.remove()
+    second = docker_run(network, {}, {IMAGE.volume: own} | mounts)
+    wait_until_healthy(second)
+    status = failure(lambda: second.klamm("cluster status"))
+    assert all(path in status for path in mounts), status
+
+
+def image_runs_with_any_user(network: Network) -> None:
+    """Docker gives a new volume and a tmpfs the mode of the image's folder."""
+    volume, scratch = new_volume(0, 0), new_volume(0, 0)
+    mounts, env = {IMAGE.volume: volume, "/tmp": scratch}, {"KLAMM_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:19092"}
+    for folder in (volume, scratch):
+        folder.chmod(VOLUME_MODE)
+    for options in (["--temporary"], []):
+        container = Container(network, "klamm", {} if options else env, mounts, (1234, 1234))
+        container.start([*IMAGE.command, *options, "--topic", "orders:2"])
+        wait_until_healthy(container)
+        assert container.json("topic list")[0]["records"] == 0
+        container.remove()
+    assert "bootstrap.servers=localhost:19092" in container.log(), container.log()
+    assert (volume / "orders-0").exists()
+    assert not [it for it in volume.rglob("*") if it.stat().st_mode & 0o007]
+
+
 ALL = [
+    mounts_of_kafka_are_not_ignored,
+    image_runs_with_any_user,
     variables_of_kafka_work,
     compose_cluster_serves,
     compose_node_serves,

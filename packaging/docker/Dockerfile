@@ -11,17 +11,18 @@ RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
  && install -D "target/$target/dist/klamm" /image/usr/bin/klamm \
  && install -D -m 0644 LICENSE /image/doc/LICENSE \
  && packaging/notices --static >/image/doc/NOTICES \
- && install -d -m 0750 /image/var/lib/klamm
+ && install -d -m 1777 -o 65532 -g 65532 /image/var/lib/klamm
 
 # packaging/release builds the same image without Docker, and reads the settings below.
 # No shell, no packages, CA certificates, and a user that is not root.
 FROM gcr.io/distroless/static-debian12:nonroot
 COPY --from=build --chown=root:root /image/usr/bin/klamm /usr/bin/klamm
 COPY --from=build --chown=root:root /image/doc /usr/share/doc/klamm
-COPY --from=build --chown=65532:65532 /image/var/lib/klamm /var/lib/klamm
+# Any user may write there, for `--user` and `--tmpfs`; klamm keeps its files private. COPY keeps the mode only below its source.
+COPY --from=build /image/var/lib /var/lib
 # Kubernetes can check runAsNonRoot only for a number.
 USER 65532:65532
-# KAFKA_LISTENERS replaces exactly this value of KLAMM_LISTENERS (src/cli/startup/kafka_variables.rs).
+# klamm knows the image by exactly these values (src/cli/startup/image.rs).
 ENV KLAMM_LOG_DIRS=/var/lib/klamm \
     KLAMM_LISTENERS=PLAINTEXT://0.0.0.0:9092 \
     KLAMM_HTTP_LISTENER=0.0.0.0:8080

@@ -25,6 +25,7 @@ pub mod memory;
 pub mod metadata;
 pub mod metrics;
 pub mod nearest;
+pub mod open_connections;
 pub mod own_topics;
 pub mod pattern;
 pub mod planner;

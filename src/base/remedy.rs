@@ -2,11 +2,16 @@
 //!
 //! [`explained`] is for messages only, because it looks up the owner of the file.
 
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::{fs, io};
 
 use rustix::io::Errno;
+
+use crate::words::quoted;
+
+/// Every data directory of a node has this file.
+const IDENTITY: &str = "meta.properties";
 
 /// Whether an operation failed for a reason other than a broken disk: no space, file descriptors or
 /// memory, or no permission for this file. It had no effect, and can be repeated after the cause is
@@ -66,34 +71,122 @@ fn cure(error: &io::Error, path: &Path) -> Option<String> {
     Some(cure.to_owned())
 }
 
-/// The owner of the file or directory, if that is not the user of this process.
+/// Who owns the file or its directory, if that is not the user of this process.
 fn owner(path: &Path) -> String {
-    let (uid, gid) = (
-        rustix::process::geteuid().as_raw(),
-        rustix::process::getegid().as_raw(),
-    );
-    let foreign = path.parent().into_iter().chain([path]).find_map(|place| {
-        let owner = std::fs::metadata(place).ok()?.uid();
-        (owner != uid).then_some((place, owner))
+    let (uid, _) = own_ids();
+    let existing = path.ancestors().filter_map(|place| {
+        let owner = fs::metadata(place).ok()?.uid();
+        Some((place, owner))
     });
-    match foreign {
-        Some((place, owner)) => format!(
-            "{} belongs to {}, and this process runs as {}: run chown -R {uid}:{gid} {}",
-            place.display(),
-            user(owner),
-            user(uid),
-            place.display()
-        ),
-        None => format!(
+    let considered = if path.exists() { 2 } else { 1 };
+    let Some((place, owner)) = existing.take(considered).find(|(_, owner)| *owner != uid) else {
+        return format!(
             "check the permissions and attributes of {} (ls -l, lsattr)",
             path.display()
+        );
+    };
+    let fact = format!(
+        "{} belongs to {}, and this process runs as {}",
+        place.display(),
+        user(owner),
+        user(uid)
+    );
+    match place.ancestors().find(|dir| dir.join(IDENTITY).exists()) {
+        Some(data_dir) => format!("{fact}: {}", access_to_data_dir(data_dir)),
+        None => fact,
+    }
+}
+
+/// How the user of this process gets a data directory in which it may not write.
+///
+/// Invariant: a command in it changes no file of another program, even if the user has named a directory
+/// such as /var/lib.
+pub fn access_to_data_dir(dir: &Path) -> String {
+    advice(dir, Contents::of(dir), own_ids(), is_in_container())
+}
+
+/// Whether a data directory has nothing or only the files of a node. For anything else, klamm does not
+/// advise another owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Contents {
+    Nothing,
+    OfNode,
+    Unknown,
+}
+
+impl Contents {
+    fn of(dir: &Path) -> Self {
+        let entries = match fs::read_dir(dir) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Self::Nothing,
+            Err(_) => return Self::Unknown,
+        };
+        let mut contents = Self::Nothing;
+        for entry in entries {
+            let Ok(entry) = entry else {
+                return Self::Unknown;
+            };
+            let name = entry.file_name();
+            if name == "lost+found" {
+                continue;
+            }
+            if entry.path().is_dir() && !is_folder_of_node(&name.to_string_lossy()) {
+                return Self::Unknown;
+            }
+            contents = Self::OfNode;
+        }
+        if contents == Self::OfNode && !dir.join(IDENTITY).exists() {
+            return Self::Unknown;
+        }
+        contents
+    }
+}
+
+/// The folder of a partition ends in its number, and perhaps in an id with a purpose.
+fn is_folder_of_node(name: &str) -> bool {
+    let is_of_partition = name.rsplit_once('-').is_some_and(|(_, end)| {
+        end.parse::<u32>().is_ok() || ["delete", "future", "stray"].contains(&end)
+    });
+    is_of_partition
+        || ["metadata", "security", "set-aside"].contains(&name)
+        || name.starts_with("unused.")
+}
+
+fn advice(dir: &Path, contents: Contents, (uid, gid): (u32, u32), is_in_container: bool) -> String {
+    // On the host, where the user would paste a command, the same path is another directory.
+    if is_in_container {
+        return format!(
+            "mount a named volume there, or give the mounted folder of the host to user {uid} and group {gid}"
+        );
+    }
+    let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+    let dir = quoted(&dir.to_string_lossy());
+    match contents {
+        Contents::Nothing => format!("as root, run `install -d -o {uid} -g {gid} -m 0750 {dir}`"),
+        Contents::OfNode => format!("as root, run `chown -R {uid}:{gid} {dir}`"),
+        Contents::Unknown => format!(
+            "if {dir} has only klamm's data, start klamm as its owner, or give it to this user"
         ),
     }
 }
 
+fn is_in_container() -> bool {
+    std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
+        || ["/.dockerenv", "/run/.containerenv"]
+            .iter()
+            .any(|sign| Path::new(sign).exists())
+}
+
+fn own_ids() -> (u32, u32) {
+    (
+        rustix::process::geteuid().as_raw(),
+        rustix::process::getegid().as_raw(),
+    )
+}
+
 /// The name of a user, if the system knows it.
 fn user(uid: u32) -> String {
-    let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
     let name = users.lines().find_map(|line| {
         let mut fields = line.split(':');
         let name = fields.next()?;
@@ -125,5 +218,30 @@ mod tests {
         // The root directory belongs to root, so only other users see a foreign owner.
         let told = owner(Path::new("/no-such-file"));
         assert_eq!(told.contains("/ belongs to user root"), uid != 0, "{told}");
+        assert!(!told.contains("chown"), "{told}");
+    }
+
+    #[test]
+    fn another_owner_is_advised_only_for_the_files_of_a_node() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join("my data");
+        let told = || advice(&dir, Contents::of(&dir), (7, 8), false);
+        let creation = format!("install -d -o 7 -g 8 -m 0750 '{}'", dir.display());
+        assert!(told().contains(&creation), "{}", told());
+        fs::create_dir_all(dir.join("lost+found")).unwrap();
+        assert!(told().contains(&creation), "{}", told());
+
+        fs::write(dir.join("notes.txt"), "").unwrap();
+        assert!(!told().contains('`'), "{}", told());
+        fs::write(dir.join(IDENTITY), "").unwrap();
+        for folder in ["metadata", "orders-0", "orders-1.0123abcd-delete"] {
+            fs::create_dir(dir.join(folder)).unwrap();
+        }
+        let change = format!("chown -R 7:8 '{}'", dir.display());
+        assert!(told().contains(&change), "{}", told());
+        assert!(!advice(&dir, Contents::OfNode, (7, 8), true).contains("my data"));
+
+        fs::create_dir(dir.join("postgresql")).unwrap();
+        assert!(!told().contains('`'), "{}", told());
     }
 }

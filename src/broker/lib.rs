@@ -37,6 +37,7 @@ use self::transactions::Transactions;
 use crate::cluster_view::current_config::Effective;
 use crate::cluster_view::endpoints::Endpoints;
 use crate::cluster_view::failovers::Failovers;
+use crate::cluster_view::first_topics::FirstTopic;
 use crate::cluster_view::metadata_cache::MetadataCache;
 use crate::delivery::Shares;
 use klamm_base::audit::AuditLog;
@@ -71,6 +72,8 @@ pub struct Broker {
     /// Locked while metadata is applied on this broker.
     pub publishing: Mutex<()>,
     pub failovers: Mutex<Failovers>,
+    /// The topics of `klamm serve --topic` that have not existed since the start.
+    pub first_topics: Mutex<Vec<FirstTopic>>,
 
     /// The other nodes of the cluster.
     pub peers: Arc<Peers>,
@@ -87,6 +90,7 @@ pub struct Broker {
     /// How much clients may use.
     pub quotas: Quotas,
     pub client_metrics: Mutex<ClientMetrics>,
+    pub connections: Arc<api::connections::Connections>,
 
     pub replicas: ReplicaManager,
     pub replication: Replication,

@@ -12,6 +12,9 @@ use super::error::{CliError, Result};
 use klamm_base::home;
 use klamm_client::input::encoding::encoding_of;
 
+/// A wrong path may lead to a device or a log. The offsets of 500,000 partitions fit.
+const FILE_MAX: u64 = 64 << 20;
+
 /// Parses the path of an option. Shells do not expand the `~` of `--option=~/file`.
 pub fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| match path.to_str() {
@@ -35,14 +38,21 @@ pub fn read_input(path: &Path, limit: u64) -> Result<(String, String)> {
             (path.display().to_string(), Box::new(file))
         }
     };
+    let bytes = read_at_most(input, &name, limit)?;
+    let text = text_of(&bytes).map_err(|why| CliError::Usage(format!("{name}: {why}")))?;
+    Ok((name, text))
+}
+
+fn read_at_most(input: impl Read, name: &str, limit: u64) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read = input.take(limit + 1).read_to_end(&mut bytes);
-    let text = match read.map_err(CliError::file("read", &name))? as u64 > limit {
-        true => Err(format!("this is larger than {} MiB", limit >> 20)),
-        false => text_of(&bytes),
-    };
-    let text = text.map_err(|why| CliError::Usage(format!("{name}: {why}")))?;
-    Ok((name, text))
+    if read.map_err(CliError::file("read", name))? as u64 > limit {
+        let mebibytes = limit >> 20;
+        return Err(CliError::Usage(format!(
+            "{name}: this is larger than {mebibytes} MiB"
+        )));
+    }
+    Ok(bytes)
 }
 
 /// Reads a Java properties file, which may be in ISO 8859-1.
@@ -56,7 +66,8 @@ pub fn read_properties(path: &Path) -> Result<String> {
 }
 
 fn read(path: &Path, decode: impl FnOnce(&[u8]) -> Result<String, String>) -> Result<String> {
-    let bytes = std::fs::read(path).map_err(CliError::file("read", path))?;
+    let file = File::open(path).map_err(CliError::file("read", path))?;
+    let bytes = read_at_most(file, &path.display().to_string(), FILE_MAX)?;
     decode(&bytes).map_err(|why| CliError::Usage(format!("{}: {why}", path.display())))
 }
 
@@ -114,6 +125,12 @@ mod tests {
             assert_eq!(read, text, "{encoding}");
         }
         assert_eq!(text_of(b"").as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn endless_file_is_rejected() {
+        let error = read_text(Path::new("/dev/zero")).unwrap_err();
+        assert_eq!(error.to_string(), "/dev/zero: this is larger than 64 MiB");
     }
 
     #[test]

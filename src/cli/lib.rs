@@ -19,6 +19,7 @@ mod error;
 mod files;
 mod group;
 mod health;
+mod help;
 mod link;
 mod man;
 mod moves;
@@ -52,11 +53,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 pub use self::version::Source;
 
 const AFTER_HELP: &str = "\
-Commands connect to 127.0.0.1:9092, unless --bootstrap-server or the variable KLAMM_BOOTSTRAP_SERVER names another broker. Most of them also work with Kafka; doctor, audit, backup, link, health, login, whoami and parts of cluster need klamm. serve, dump, completion, man, version, config keys and config import need no broker. --output json prints output for programs.
-
-Topics, groups and transactional ids are arguments. The options of Kafka's tools do the same: --topic orders, --group billing, --transactional-id payments-1.
-
-Exit codes: 0 done, 1 failed, 2 wrong command line or configuration, 3 done in part, 130 interrupted.
+Commands connect to 127.0.0.1:9092, unless --bootstrap-server names another broker. Most of them also work with Kafka. --dry-run shows what a deletion or a move would do, and --output json prints for programs.
 
 Examples:
   klamm serve    # a broker on 127.0.0.1:9092, data in ./klamm-data
@@ -87,7 +84,7 @@ enum Command {
     Schema(schema::SchemaArgs),
     /// Show groups, their lag and members, and reset their offsets
     Group(group::GroupArgs),
-    /// Send the dead letters of a share group back
+    /// List and skip the jobs of share groups, and send dead letters back
     Share(share::ShareArgs),
     /// Show transactions, and abort hanging ones
     Transaction(transaction::TransactionArgs),
@@ -105,9 +102,9 @@ enum Command {
     Audit(audit::AuditArgs),
     /// Show and set limits for users, client ids and addresses
     Quota(quota::QuotaArgs),
-    /// Show the cluster: brokers, quorum, features and disks
+    /// Show the state of the cluster, and add, drain and remove nodes
     Cluster(cluster::ClusterArgs),
-    /// Take, list, verify and purge restore points
+    /// Take, list and verify restore points, and restore a cluster
     Backup(backup::BackupArgs),
     /// Copy topics and groups from another cluster, with the same offsets
     Link(link::LinkArgs),
@@ -125,8 +122,12 @@ enum Command {
     Version(version::VersionArgs),
 }
 
+fn command() -> clap::Command {
+    help::with_groups(Cli::command())
+}
+
 fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let klamm = Cli::command();
+    let klamm = command();
     let words = arguments::with_kafkas_options(&klamm, words);
     klamm
         .try_get_matches_from(words)
@@ -163,8 +164,8 @@ pub fn run(words: Vec<OsString>, source: Source) -> ExitCode {
         Command::Health(args) => health::run(args),
         Command::Dump(args) => dump::run(args),
         Command::Bench(args) => bench::run(args).map_err(error::CliError::from),
-        Command::Completion(args) => completion::run(args, Cli::command()),
-        Command::Man(args) => man::run(args, Cli::command()),
+        Command::Completion(args) => completion::run(args, command()),
+        Command::Man(args) => man::run(args, command()),
         Command::Version(args) => version::run(args, source),
     };
     match outcome {

@@ -1,4 +1,5 @@
-//! Keeps the records and credentials of a secured node from the other users of the machine.
+//! Keeps the records and credentials of a node from the other users of the machine, if it is secured
+//! or has a shared directory.
 //!
 //! The data directory itself stays as it is: it may belong to another user, and clients on this machine
 //! read `security/ca.pem`. The group keeps the rights that the umask gives it, for example for backups.
@@ -18,6 +19,12 @@ use klamm_storage::journal;
 use klamm_storage::names::{LogDirName, SET_ASIDE};
 
 const OTHERS: u32 = 0o007;
+
+/// Whether every user may write to a data directory, as in the image, which must run with any user.
+pub fn is_shared(dirs: &[String]) -> bool {
+    let is_open = |found: fs::Metadata| found.permissions().mode() & OTHERS == OTHERS;
+    dirs.iter().any(|dir| fs::metadata(dir).is_ok_and(is_open))
+}
 
 /// Applies to all files that this process creates from now on, and to those of earlier starts.
 pub fn keep_from_others(dirs: &[String]) {

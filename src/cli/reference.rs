@@ -5,16 +5,17 @@
 
 use std::fmt::Write;
 
-use clap::{Arg, ArgAction, Command, CommandFactory};
+use clap::{Arg, ArgAction, Command};
+
+use crate::help;
 
 const INTRODUCTION: &str = "\
 # The command line
 
-This page is generated from the declarations in `src/cli`. After a change, run
-`KLAMM_REGENERATE=1 cargo test -p klamm-cli reference`.
+<!-- Generated from the declarations in src/cli by `KLAMM_REGENERATE=1 cargo test -p klamm-cli reference`. -->
 
 `klamm serve` runs a broker; the other commands manage, inspect and measure one. Most of them also
-work with Kafka; `link`, `health` and parts of `cluster` need klamm. `serve`, `dump`, `completion`, `man`, `version`,
+work with Kafka; `doctor`, `audit`, `backup`, `link`, `health`, `login`, `whoami` and parts of `cluster` need klamm. `serve`, `dump`, `completion`, `man`, `version`,
 `config keys` and `config import` need no broker. `schema`, `produce --encode` and `consume --decode`
 use a [schema registry](schemas.md) over HTTP.
 
@@ -23,7 +24,7 @@ use a [schema registry](schemas.md) over HTTP.
 /// Options that mean the same on every command. The page describes them once.
 const COMMON: &[&str] = &["bootstrap_server", "timeout", "output"];
 
-const COMMON_TEXT: &str = "\
+const OPTIONS_TEXT: &str = "\
 ## Options of most commands
 
 | Option | Commands | Meaning |
@@ -31,6 +32,14 @@ const COMMON_TEXT: &str = "\
 | `-b`, `--bootstrap-server HOST:PORT` | all that need a broker | Brokers to connect to first. Default `127.0.0.1:9092`. Variable `KLAMM_BOOTSTRAP_SERVER` |
 | `--timeout SECONDS` | all that need a broker | Longest time for a request including its retries. Default 30 |
 | `--output text\\|json` | all that print a result | Tables and sentences, or JSON with stable field names. Warnings and errors always go to stderr |
+| `--dry-run` | all that delete or move something | Show what would happen, and change nothing. It does not check the right to make the change, unless Kafka's protocol can validate it |
+";
+
+const COMMON_TEXT: &str = "\
+Topics, groups and transactional ids are arguments. The options of Kafka's tools do the same: `--topic orders`, `--group billing`.
+
+These spellings keep working, but the help does not show them: `--plan` for `--dry-run`, `--throttle` for `--rate`, `--add-config` and
+`--topic-config` for `--config`, `topic restore --replicas`, `cluster bucket` and `cluster recover --from-bucket`.
 
 Options that at least three commands of a group share are described at the start of the group.
 
@@ -41,7 +50,7 @@ Colours and progress bars appear only on a terminal. `NO_COLOR` disables colours
 | Code | Meaning |
 |---|---|
 | 0 | successful, or the reader of the output has closed it |
-| 1 | failed, or the command found a problem |
+| 1 | failed; or a check such as `cluster status`, `health` or `backup verify` has found a problem. `doctor` only lists its findings |
 | 2 | wrong command line or configuration |
 | 3 | partly successful: some topics, groups or records were rejected |
 | 130 | interrupted |
@@ -62,19 +71,35 @@ Text files can be UTF-8 or UTF-16, with or without a byte-order mark, with Windo
 
 /// The whole page.
 fn page() -> String {
-    let mut klamm = super::Cli::command();
+    let mut klamm = super::command();
     klamm.build();
-    let mut text = format!("{INTRODUCTION}{COMMON_TEXT}");
-    for command in klamm
-        .get_subcommands()
-        .filter(|command| command.get_name() != "help")
+    let find = |name: &str| klamm.find_subcommand(name).expect("the command exists");
+    let mut text = format!("{INTRODUCTION}| Task | Commands |\n|---|---|\n");
+    for (task, names) in help::OF_KLAMM {
+        let links = names
+            .split(' ')
+            .map(|name| format!("[{name}](#klamm-{name})"));
+        let _ = writeln!(text, "| {task} | {} |", Vec::from_iter(links).join(", "));
+    }
+    text += &format!("\n{OPTIONS_TEXT}");
+    // This command has no options of its own.
+    let login = rows(find("whoami"));
+    table(
+        &mut text,
+        "| Option for logins | Meaning | Default |",
+        &login,
+    );
+    text += &format!("\n{COMMON_TEXT}");
+    for name in help::OF_KLAMM
+        .iter()
+        .flat_map(|(_, names)| names.split(' '))
     {
-        section(&mut text, command, 2, &[]);
+        section(&mut text, find(name), 2, &login);
     }
     text
 }
 
-/// `shared` are the options that the page describes for the command's whole group.
+/// `shared` are the options that the page has described already.
 fn section(text: &mut String, command: &Command, depth: usize, shared: &[String]) {
     let name = command.get_bin_name().expect("built commands have names");
     let _ = writeln!(text, "\n{} {name}\n", "#".repeat(depth));
@@ -86,7 +111,7 @@ fn section(text: &mut String, command: &Command, depth: usize, shared: &[String]
     let _ = writeln!(text, "{}.", cell(about.trim_end_matches('.')));
     let inner: Vec<&Command> = command
         .get_subcommands()
-        .filter(|command| command.get_name() != "help")
+        .filter(|command| command.get_name() != "help" && !command.is_hide_set())
         .collect();
     if inner.is_empty() {
         let _ = writeln!(text, "\n```text\n{}\n```", usage(command));
@@ -95,8 +120,9 @@ fn section(text: &mut String, command: &Command, depth: usize, shared: &[String]
         table(text, "| Option | Meaning | Default |", &rows);
         after(text, command);
     }
-    let shared = shared_rows(&inner);
-    let with_commands: Vec<String> = shared
+    let mut of_group = shared_rows(&inner);
+    of_group.retain(|row| !shared.contains(row));
+    let with_commands: Vec<String> = of_group
         .iter()
         .map(|row| format!("{row} {} |", having(row, &inner)))
         .collect();
@@ -105,6 +131,7 @@ fn section(text: &mut String, command: &Command, depth: usize, shared: &[String]
         "| Option | Meaning | Default | Commands |",
         &with_commands,
     );
+    let shared = [shared, &of_group].concat();
     for command in inner {
         section(text, command, depth + 1, &shared);
     }
@@ -304,7 +331,7 @@ fn examples_of_all_commands_are_valid() {
         }
         words.into_iter().filter(|word| !word.is_empty()).collect()
     }
-    let klamm = super::Cli::command();
+    let klamm = super::command();
     let mut built = klamm.clone();
     built.build();
     check(&klamm, &built);

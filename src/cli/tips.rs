@@ -203,7 +203,7 @@ fn right(code: ErrorCode, subject: &str, command: &str, user: &str) -> Option<St
             };
             (operation, format!("--transactional-id {}", quoted(id)))
         }
-        // The option --throttle changes the configuration of the broker.
+        // The option --rate changes the configuration of the broker.
         ErrorCode::ClusterAuthorizationFailed
             if command == "cluster move-logs" && subject.starts_with("broker ") =>
         {

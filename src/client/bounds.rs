@@ -12,6 +12,9 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, Offset, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
 
+/// The partitions of a killed leader have new ones within this time.
+const FAILOVER: Duration = Duration::from_millis(300);
+
 /// Offsets of a partition: `earliest ≤ latest`, and `latest` is the offset after the last readable
 /// record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,16 +82,18 @@ pub async fn settled_bounds(
     }
 }
 
-/// The offsets of the partitions that have a leader. Others are omitted, without waiting for a
-/// leader.
+/// The offsets of the partitions whose leader can be reached. Others are omitted, without waiting for
+/// a leader.
 pub async fn known_bounds(
     client: &Client,
     partitions: impl IntoIterator<Item = TopicPartition>,
 ) -> Result<BTreeMap<TopicPartition, Bounds>, ClientError> {
     let mut led = Vec::from_iter(partitions);
     let mut retry = client.retry();
+    let mut unreachable = Vec::new();
     loop {
-        let (by_leader, _) = client.leaders_of(led.drain(..).map(|it| (it, ()))).await?;
+        let (mut by_leader, _) = client.leaders_of(led.drain(..).map(|it| (it, ()))).await?;
+        by_leader.retain(|leader, _| !unreachable.contains(leader));
         let leaders = Vec::from_iter(by_leader.keys().copied());
         led.extend(
             by_leader
@@ -96,6 +101,12 @@ pub async fn known_bounds(
                 .flatten()
                 .map(|(partition, ())| partition),
         );
+        let missing = client.unreachable(&leaders).await;
+        if !missing.is_empty() {
+            unreachable.extend(missing.into_iter().map(|(id, _)| id));
+            sleep(FAILOVER).await;
+            continue;
+        }
         let error = tokio::select! {
             found = Box::pin(available_bounds(client, &led)) => return found,
             error = Box::pin(first_fenced(client, &leaders)) => error,

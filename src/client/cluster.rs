@@ -31,6 +31,8 @@ pub struct Client {
     inside: Option<Inside>,
     /// See [`Self::of_one_cluster`].
     compares_cluster_ids: bool,
+    /// See [`Self::beside_its_node`].
+    is_beside_node: bool,
     state: Mutex<State>,
 }
 
@@ -114,6 +116,7 @@ impl Client {
             bootstrap,
             inside: None,
             compares_cluster_ids: false,
+            is_beside_node: false,
             state: Mutex::default(),
         }
     }
@@ -127,6 +130,16 @@ impl Client {
         }
     }
 
+    /// For a command in the container of a node, which is the only bootstrap server. A single node is reached
+    /// there, because its advertised address may be one of the host.
+    pub fn beside_its_node(self) -> Self {
+        assert_eq!(self.bootstrap.len(), 1);
+        Self {
+            is_beside_node: true,
+            ..self
+        }
+    }
+
     /// Creates a client that is part of a node.
     pub fn inside(inside: Inside, options: ClientOptions) -> Self {
         Self {
@@ -134,6 +147,7 @@ impl Client {
             bootstrap: Vec::new(),
             inside: Some(inside),
             compares_cluster_ids: false,
+            is_beside_node: false,
             state: Mutex::default(),
         }
     }
@@ -149,6 +163,7 @@ impl Client {
         Self {
             options,
             compares_cluster_ids: self.compares_cluster_ids,
+            is_beside_node: self.is_beside_node,
             bootstrap: self.bootstrap.clone(),
             inside: self.inside.clone(),
             // The bootstrap servers may be down by now.
@@ -382,7 +397,12 @@ impl Client {
             state.created.correct(topic, now);
         }
         let brokers = metadata.brokers.iter();
-        state.set_brokers(brokers.map(|(&id, it)| (id, it.address.clone())).collect());
+        let is_at_bootstrap = self.is_beside_node && metadata.brokers.len() == 1;
+        let reached = brokers.map(|(&id, it)| match is_at_bootstrap {
+            true => (id, self.bootstrap[0].clone()),
+            false => (id, it.address.clone()),
+        });
+        state.set_brokers(reached.collect());
         state.controller = metadata.controller;
         if state.cluster_id.is_none() {
             state.cluster_id.clone_from(&metadata.cluster_id);

@@ -3,14 +3,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::time::timeout;
 
 use super::cluster::{Client, Topics};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_network::connection::Connection;
+
+/// With default configs, a cluster has replaced a silent leader by then.
+const CONNECTING: Duration = Duration::from_secs(4);
 
 /// The response of each partition's leader.
 pub type PerPartition<A> = BTreeMap<TopicPartition, Result<A, ErrorCode>>;
@@ -55,6 +60,22 @@ impl Client {
             }
         }
         Ok((led, lost))
+    }
+
+    /// The brokers to which no connection can be opened soon, each with the reason.
+    pub async fn unreachable(&self, brokers: &[BrokerId]) -> Vec<(BrokerId, ClientError)> {
+        let attempts = brokers.iter().map(|&id| async move {
+            let error = match timeout(CONNECTING, self.broker(id)).await {
+                Ok(connection) => connection.err()?,
+                Err(_) => ClientError::refused_with(
+                    format!("broker {id}"),
+                    ErrorCode::BrokerNotAvailable,
+                    Some("it does not answer at its advertised address"),
+                ),
+            };
+            Some((id, error))
+        });
+        join_all(attempts).await.into_iter().flatten().collect()
     }
 
     /// Sends a request to the leader of each partition. Retriable errors are retried until the

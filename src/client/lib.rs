@@ -19,6 +19,7 @@ pub mod bucket;
 mod client_metrics;
 pub mod cluster;
 pub mod configs;
+mod connections;
 pub mod consumer;
 pub mod coordinator;
 pub mod copy;

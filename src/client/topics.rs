@@ -169,7 +169,7 @@ impl Client {
         names: &[&str],
         own: OwnTopics,
     ) -> Result<Vec<Result<(), ClientError>>, DeleteError> {
-        self.guard(names, own).await?;
+        self.check_deletion_of_topics(names, own).await?;
         let controller = self.controller().await?;
         let version = controller.version_of::<DeleteTopicsRequest>()?;
         let mut request = DeleteTopicsRequest::default().with_timeout_ms(self.change_timeout_ms());
@@ -205,13 +205,7 @@ impl Client {
         before: Vec<(TopicPartition, Offset)>,
         own: OwnTopics,
     ) -> Result<BTreeMap<TopicPartition, Result<Offset, ClientError>>, DeleteError> {
-        // Brokers never delete the records of coordinators, so force would not help with those.
-        let names = before.iter().map(|(it, _)| &*it.topic);
-        let names: Vec<&str> = names
-            .filter(|it| coordinator_topics::content(it).is_none())
-            .collect();
-        self.guard(&names, own).await?;
-        self.check_online(&before).await?;
+        self.check_deletion_of_records(&before, own).await?;
         let timeout_ms = self.change_timeout_ms();
         let ask = |connection, rows| ask_to_delete(connection, rows, timeout_ms);
         let answers = self.ask_leaders(before, ask).await?;
@@ -228,6 +222,21 @@ impl Client {
             (partition, result)
         };
         Ok(answers.into_iter().map(explained).collect())
+    }
+
+    /// The checks that come before any record is deleted.
+    pub async fn check_deletion_of_records(
+        &self,
+        before: &[(TopicPartition, Offset)],
+        own: OwnTopics,
+    ) -> Result<(), DeleteError> {
+        // Brokers never delete the records of coordinators, so force would not help with those.
+        let names = before.iter().map(|(it, _)| &*it.topic);
+        let names: Vec<&str> = names
+            .filter(|it| coordinator_topics::content(it).is_none())
+            .collect();
+        self.check_deletion_of_topics(&names, own).await?;
+        Ok(self.check_online(before).await?)
     }
 
     /// The topics whose `cleanup.policy` prevents deletion. The response has only an error code.
@@ -283,7 +292,12 @@ impl Client {
         self.retrying(check).await
     }
 
-    async fn guard(&self, names: &[&str], own: OwnTopics) -> Result<(), DeleteError> {
+    /// The check that comes before any topic is deleted.
+    pub async fn check_deletion_of_topics(
+        &self,
+        names: &[&str],
+        own: OwnTopics,
+    ) -> Result<(), DeleteError> {
         if own == OwnTopics::Force {
             return Ok(());
         }

@@ -14,6 +14,7 @@ mod events;
 mod groups;
 mod jobs;
 mod messages;
+mod nodes;
 mod problems;
 mod produce;
 mod reset;
@@ -60,6 +61,28 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
         .needs(Describe, On::Cluster);
     all.add(Method::GET, "/throughput", Reading, throughput::get)
         .needs(Describe, TOPIC);
+
+    all.add(
+        Method::GET,
+        "/nodes/{node}/replicas",
+        Reading,
+        nodes::replicas,
+    )
+    .needs(Describe, On::Cluster);
+    all.add(
+        Method::GET,
+        "/nodes/{node}/connections",
+        Reading,
+        nodes::connections,
+    )
+    .needs(Describe, On::Cluster);
+    all.add(
+        Method::GET,
+        "/nodes/{node}/configs",
+        Reading,
+        nodes::configs,
+    )
+    .needs(DescribeConfigs, On::Cluster);
 
     all.add(Method::GET, "/backup", Reading, backup::get)
         .needs(Describe, On::Cluster);

@@ -79,6 +79,8 @@ pub(super) fn assemble(
         groups: GroupCoordinator::new(GroupConfig::of(config), cluster_clock.clone(), events),
         shares: Shares::new(config, cluster_clock.clone()),
         client_metrics: Mutex::default(),
+        connections: Arc::default(),
+        first_topics: Mutex::new(launch.first_topics.clone()),
         transactions: Transactions::new(TransactionCoordinator::new(
             TransactionConfig::of(config, 0),
             cluster_clock,

@@ -11,11 +11,13 @@ use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::bind::BindError;
 use klamm_base::ids::BrokerId;
+use klamm_base::remedy::access_to_data_dir;
 use klamm_controller::quorum::QuorumError;
 use klamm_network::connection::Address;
 use klamm_network::peer::Rejection;
-use klamm_storage::OpenError;
+use klamm_storage::checkpoint::meta_properties;
 use klamm_storage::file_error::FileError;
+use klamm_storage::{OpenError, UnusableDirectory};
 
 /// Stands for the HTTP listener in errors, because it has no name.
 pub(super) const HTTP: &str = "http.listener";
@@ -74,14 +76,14 @@ pub enum StartError {
     Occupied(crate::advertised::Occupied),
     #[error("the node was stopped before it served")]
     Stopped,
-    #[error("cannot set aside the unused cluster in {}: {source}. Empty the directory, and start again", dir.display())]
+    #[error("cannot set aside the unused cluster in {}: {source}. Start again with an empty directory", dir.display())]
     SetAside { dir: PathBuf, source: io::Error },
     #[error("cannot read or write the cluster secret in {}: {source}", dir.display())]
     Secret { dir: PathBuf, source: io::Error },
     #[error("cannot use {}, which is needed until the node has joined: {source}", path.display())]
     Joining { path: PathBuf, source: io::Error },
     #[error(
-        "{} belongs to a node that was stopped while it joined a cluster. Start it again with --join HOST:PORT, or empty the directory first to create a new cluster",
+        "{} belongs to a node that was stopped while it joined a cluster. Start it again with --join HOST:PORT, or with an empty directory to create a new cluster",
         .0.display()
     )]
     JoinInterrupted(PathBuf),
@@ -155,8 +157,17 @@ fn may_not_write(reason: &FileError) -> bool {
     )
 }
 
-fn directory_hint(error: &OpenError) -> &'static str {
-    match error {
+fn directory_hint(error: &OpenError) -> String {
+    // The error itself has the advice for a directory with data.
+    let is_new_and_foreign = |dir: &&UnusableDirectory| {
+        let is_denied = matches!(&dir.reason, FileError::Io { source, .. } if source.kind() == ErrorKind::PermissionDenied);
+        is_denied && !dir.path.join(meta_properties::FILE_NAME).exists()
+    };
+    let access = match error {
+        OpenError::NoDirectory(dirs) => dirs.iter().find(is_new_and_foreign),
+        _ => None,
+    };
+    let hint = match error {
         OpenError::NoDirectory(dirs) if dirs.iter().any(|dir| may_not_write(&dir.reason)) => {
             "; choose a directory that this user may write to, with --data DIR"
         }
@@ -171,13 +182,16 @@ fn directory_hint(error: &OpenError) -> &'static str {
             "; it contains the metadata of this node, so repair or restore it before starting the node"
         }
         _ => "",
+    };
+    match access {
+        Some(dir) => format!("{hint}; or {}", access_to_data_dir(&dir.path)),
+        None => hint.to_owned(),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use klamm_storage::UnusableDirectory;
 
     #[test]
     fn tip_matches_the_directory_error() {
@@ -191,7 +205,7 @@ mod tests {
         let io = |kind: ErrorKind| FileError::io("use", "d".as_ref())(kind.into());
         assert!(
             told(io(ErrorKind::PermissionDenied))
-                .ends_with("; choose a directory that this user may write to, with --data DIR")
+                .contains("; choose a directory that this user may write to, with --data DIR; or ")
         );
         assert!(
             told(io(ErrorKind::NotADirectory))

@@ -9,6 +9,7 @@ use super::machine::Machine;
 use klamm_base::config::{BrokerConfig, Settings};
 use klamm_base::logging::Logging;
 use klamm_base::metadata::MetadataRecord;
+use klamm_broker::cluster_view::first_topics::FirstTopic;
 
 #[derive(Clone)]
 pub struct Launch {
@@ -18,6 +19,8 @@ pub struct Launch {
     pub logging: Option<Arc<Logging>>,
     /// Records for a cluster that this node creates, for example its first user.
     pub first_records: Vec<MetadataRecord>,
+    /// See [`Node::create_first_topics`](super::Node::create_first_topics).
+    pub first_topics: Vec<FirstTopic>,
     /// Whether `cluster.secret` comes from the user, so that it is the same after the loss of a disk.
     pub has_chosen_secret: bool,
     /// The node was made from a backup for one test. It only reads the bucket.
@@ -36,6 +39,7 @@ impl Launch {
             settings,
             logging: None,
             first_records: Vec::new(),
+            first_topics: Vec::new(),
             is_temporary_copy: false,
             give_up: CancellationToken::new(),
             is_preparing: Arc::default(),

@@ -19,6 +19,7 @@ mod contacts;
 mod copies;
 mod data_dirs;
 mod error;
+mod first_topics;
 mod identity;
 mod joining;
 pub mod last_start;
@@ -39,6 +40,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -51,7 +53,7 @@ pub use self::standing::Standing;
 use self::unused::Existing;
 use klamm_base::config::Settings;
 use klamm_base::metrics::http::Part;
-use klamm_base::tasks::OwnThread;
+use klamm_base::tasks::{OwnThread, spawn_vital};
 use klamm_broker::Broker;
 use klamm_broker::membership::leaving;
 use klamm_controller::RunningController;
@@ -131,6 +133,20 @@ impl Node {
             return None;
         }
         Standing::settled(&self.broker).await
+    }
+
+    /// Creates the missing ones of [`Launch::first_topics`]. Returns a sentence for each failure; the node then
+    /// keeps trying.
+    pub fn create_first_topics(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async {
+            let problems = first_topics::create(&self.broker).await;
+            if !problems.is_empty() {
+                let trying = first_topics::keep_trying(self.broker.clone());
+                let trying = self.stop.clone().run_until_cancelled_owned(trying);
+                spawn_vital("first-topics", self.tasks.track_future(trying.map(drop)));
+            }
+            problems
+        })
     }
 
     /// Waits until the node cannot continue.

@@ -17,7 +17,6 @@ use klamm_base::config::listeners::Listener as ListenerAddress;
 use klamm_base::metrics::http::Part;
 use klamm_base::tasks::spawn_vital;
 use klamm_broker::Broker;
-use klamm_broker::server::connections::Connections;
 use klamm_broker::server::limits::{Bounds, ConnectionLimits, sockets_of_process};
 use klamm_broker::server::listener::{self, Bound, Listener};
 use klamm_broker::server::lobby::Lobby;
@@ -102,7 +101,6 @@ pub(super) fn serve(
     bound: Vec<Listener>,
     broker: &Arc<Broker>,
     config: &BrokerConfig,
-    open: &Arc<Connections>,
     tasks: &TaskTracker,
     stop: &CancellationToken,
 ) -> Listening {
@@ -131,7 +129,7 @@ pub(super) fn serve(
             ms => Duration::from_millis(ms as u64),
         },
         connections: tasks.clone(),
-        open: open.clone(),
+        successions: Arc::default(),
         stop: stop.clone(),
     };
     let http = klamm_http::front::start(shared.clone());

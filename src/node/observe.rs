@@ -26,7 +26,6 @@ use klamm_base::metrics::replication::FetchSessionGauges;
 use klamm_base::metrics::{Exporter, Metrics, Samples};
 use klamm_base::time::Clock;
 use klamm_broker::Broker;
-use klamm_broker::server::connections::Connections;
 use klamm_http::monitoring::{App, Check, Probe, Readiness};
 use klamm_link::Links;
 use klamm_network::quota::QuotaKind;
@@ -43,7 +42,6 @@ pub(super) struct Observed {
     pub broker: Arc<Broker>,
     pub links: Arc<Links>,
     pub tier: Arc<Tier>,
-    pub connections: Arc<Connections>,
     pub stop: CancellationToken,
 }
 
@@ -94,7 +92,7 @@ pub(super) fn app(
         )]),
     };
     let connections = move || {
-        let describe = |node: &Observed| node.connections.describe(node.broker.id);
+        let describe = |node: &Observed| node.broker.connections.describe(node.broker.id);
         let open = connected.get().map(describe).unwrap_or_default();
         serde_json::to_string(&open).expect("strings and numbers can be written")
     };

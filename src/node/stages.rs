@@ -19,6 +19,7 @@ use klamm_base::metadata::access::principals::GROUP;
 use klamm_base::system::system;
 use klamm_base::tasks::{blocking, catching, spawn_vital_thread, step_aside};
 use klamm_base::visible::escaped;
+use klamm_broker::membership::health;
 use klamm_broker::membership::lifecycle::{self, Registration};
 use klamm_broker::{Broker, cluster_view::publisher, upkeep::periodic};
 use klamm_controller::RunningController;
@@ -73,6 +74,9 @@ pub(super) fn warn_about(settings: &Settings) {
 pub(super) fn keep_security(broker: &Broker, disk: &dyn Disk, first_dir: &Path) {
     if broker.protection().has_groups() && !last_start::had_groups(disk, first_dir) {
         log_rules_for_groups(broker);
+    }
+    if let Some(concern) = health::lack_of_acls(broker) {
+        warn!("{} {}", concern.problem, concern.advice);
     }
     last_start::record(disk, first_dir, broker.protection());
     let secret = broker.peers.secret();

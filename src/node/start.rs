@@ -34,7 +34,6 @@ use klamm_broker::api::table::APIS;
 use klamm_broker::membership::lifecycle::{self, Registration};
 use klamm_broker::membership::{agreement, directory_reports, events};
 use klamm_broker::replication::{balancing, following, isr, repair, reports};
-use klamm_broker::server::connections::Connections;
 use klamm_broker::server::listener::Listener;
 use klamm_controller::quorum::{MetadataChange, VoterNode};
 use klamm_controller::{ControllerOptions, RunningController};
@@ -304,14 +303,13 @@ impl Start {
         let previous = addresses::previous(&broker, &own).filter(|_| is_member);
         let places = others::places(&broker, &config, previous.clone());
         klamm_base::system::system().return_large_blocks_at_once();
-        let connections = Arc::new(Connections::default());
         let (tasks, stop) = (&self.tasks, &self.stop);
         let store = self.launch.machine.store.clone();
         let tier = Tier::start(&broker, store, self.launch.is_temporary_copy, tasks, stop);
         let stop_serving = stop.child_token();
         let mut serve = || {
             let bound = std::mem::take(&mut bound);
-            serve(bound, &broker, &config, &connections, tasks, &stop_serving)
+            serve(bound, &broker, &config, tasks, &stop_serving)
         };
         // Clients of a single node wait until it has started. Those of a cluster are better served
         // by another node.
@@ -371,7 +369,6 @@ impl Start {
             broker: broker.clone(),
             links: listening.links.clone(),
             tier: tier.clone(),
-            connections,
             stop: stop_serving.clone(),
         });
         Ok(Node {

@@ -6,6 +6,7 @@ pub mod backup;
 pub mod balance;
 pub mod bucket;
 mod codec;
+pub mod connections;
 pub mod dead_letter;
 pub mod doctor;
 pub mod events;

@@ -50,6 +50,8 @@ pub enum Spelling {
     Avro,
     /// What people expect: `{"n":5}`. Avro's own spelling of a union is accepted, too.
     Plain,
+    /// Like `Plain`, but a decimal is a number. For tables, which keep the digits of a number.
+    Tabular,
 }
 
 /// Why a text is not a schema.

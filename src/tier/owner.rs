@@ -78,7 +78,7 @@ impl Ownership {
             Standing::Waiting | Standing::Owner => return None,
             Standing::Unset => (
                 format!("the cluster has a bucket, but this node has no {URL}"),
-                format!("Restart it with the URL of the other nodes. To do without a bucket, run `klamm config alter --broker-defaults --add-config {ENABLE_BY_DEFAULT}=false`, and give up the uploads of each tiered topic with remote.storage.enable=false and remote.log.delete.on.disable=true."),
+                format!("Restart it with the URL of the other nodes. To do without a bucket, run `klamm config alter --broker-defaults --config {ENABLE_BY_DEFAULT}=false`, and give up the uploads of each tiered topic with remote.storage.enable=false and remote.log.delete.on.disable=true."),
             ),
             Standing::Unmarked => (
                 "this is not the bucket that the cluster has used, or it has been emptied".into(),

@@ -79,13 +79,13 @@ fn connections_show_clients_with_their_traffic() {
         );
         stop.store(true, Ordering::Relaxed);
     });
-    at.fails(1, "cluster connections", &["on an unknown port", "--http"]);
 }
 
 #[test]
-fn connections_need_the_http_listener() {
+fn connections_need_no_http_listener() {
     let node = TestNode::start(&[]);
     let at = Terminal::at(&node);
-    let expected = ["has no HTTP listener", "set http.listener"];
-    at.fails(1, "cluster connections", &expected);
+    let connections = at.json("cluster connections --over 0.1");
+    assert_eq!(connections[0]["client_id"], "klamm-cli", "{connections}");
+    assert_eq!(connections[0]["principal"], "User:ANONYMOUS");
 }

@@ -153,3 +153,52 @@ fn variables_of_kafka_apply_only_where_they_are_meant() {
     let with_secret = format!("{voters} KLAMM_CLUSTER_SECRET=correct-horse-battery");
     assert_eq!(check(&at, &with_secret, "").code, Some(0));
 }
+
+#[test]
+fn everyone_is_allowed_as_in_kafka_unless_an_earlier_release_has_denied_them() {
+    let mut at = Terminal::without_broker();
+    at.variables = vec![
+        ("KAFKA_AUTHORIZER_CLASS_NAME", "StandardAuthorizer".into()),
+        ("KAFKA_ALLOW_EVERYONE_IF_NO_ACL_FOUND", "true".into()),
+    ];
+    let start = |at: &Terminal| Served::start(at, "--listen 127.0.0.1:0");
+    let run =
+        |at: &Terminal, node: &Served, line: &str| at.run(&format!("{line} -b {}", node.address()));
+    start(&at).stop();
+    let node = start(&at);
+    assert!(node.said().contains("has no ACLs"), "{}", node.said());
+    assert_eq!(run(&at, &node, "topic create orders").code, Some(0));
+    let status = run(&at, &node, "cluster status");
+    assert!(
+        status.code == Some(0) && status.stdout.contains("has no ACLs"),
+        "{status:?}"
+    );
+    run(&at, &node, "acl allow alice read orders");
+    assert!(
+        !run(&at, &node, "cluster status")
+            .stdout
+            .contains("has no ACLs")
+    );
+    node.stop();
+
+    // As release 0.5 has left it.
+    at.file("klamm-data/.klamm-kafka-variables", "");
+    let node = start(&at);
+    assert_eq!(run(&at, &node, "topic create other").code, Some(1));
+    let advice = [
+        ("KLAMM_ALLOW_EVERYONE_IF_NO_ACL_FOUND", "true"),
+        ("KLAMM_SECURITY_DOWNGRADE_ENABLE", "true"),
+    ];
+    for (variable, value) in advice {
+        assert!(
+            node.said().contains(&format!("{variable}={value}")),
+            "{}",
+            node.said()
+        );
+        at.variables.push((variable, value.into()));
+    }
+    node.stop();
+    start(&at).stop();
+    at.variables.pop();
+    assert_eq!(run(&at, &start(&at), "topic create other").code, Some(0));
+}

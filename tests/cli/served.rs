@@ -38,7 +38,8 @@ impl Served {
     /// The error has the standard error of a node that has refused to start.
     pub fn try_start(at: &Terminal, arguments: &str) -> Result<Self, String> {
         Self::spawn(at, arguments, |lines| {
-            let greeting = lines.take_while(|line| !line.starts_with("Ctrl-C"));
+            let greeting = lines
+                .take_while(|line| !line.starts_with("Ctrl-C") && !line.contains("docker exec"));
             greeting.map(|line| line + "\n").collect()
         })
     }
@@ -70,6 +71,7 @@ impl Served {
         let mut process = command
             .args(words(arguments))
             .env("HOME", at.dir())
+            .envs(at.variables.clone())
             .env_remove("XDG_CONFIG_HOME")
             .current_dir(at.dir())
             .stdin(Stdio::null())

@@ -30,6 +30,12 @@ impl Temporary {
             .env("KLAMM_LOG", "error")
             // Clients must not be sent to the broker of a developer's Compose file.
             .env("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://127.0.0.1:1")
+            // Those of a test suite, and those of the image.
+            .envs([("KLAMM_BIN", "klamm"), ("KLAMM_VERSION", "0.5.0")])
+            .envs([
+                ("KLAMM_LOG_DIRS", "/var/lib/klamm"),
+                ("KLAMM_LISTENERS", "PLAINTEXT://0.0.0.0:9092"),
+            ])
             .current_dir(home)
             .process_group(0)
             .stdout(Stdio::piped())

@@ -12,6 +12,8 @@ use crate::support::TestNode;
 
 /// Runs commands in their own directory, with a default broker or none.
 pub struct Terminal {
+    /// Variables of all commands and nodes.
+    pub variables: Vec<(&'static str, String)>,
     broker: Option<String>,
     dir: TempDir,
 }
@@ -29,6 +31,7 @@ impl Terminal {
     pub fn at(node: &TestNode) -> Self {
         Self {
             broker: Some(node.address().to_string()),
+            variables: Vec::new(),
             ..Self::without_broker()
         }
     }
@@ -37,6 +40,7 @@ impl Terminal {
     pub fn of(brokers: String) -> Self {
         Self {
             broker: Some(brokers),
+            variables: Vec::new(),
             ..Self::without_broker()
         }
     }
@@ -45,6 +49,7 @@ impl Terminal {
     pub fn without_broker() -> Self {
         Self {
             broker: None,
+            variables: Vec::new(),
             dir: TempDir::new().expect("a temporary directory"),
         }
     }
@@ -75,6 +80,7 @@ impl Terminal {
             command.env("KLAMM_BOOTSTRAP_SERVER", broker);
         }
         let mut child = command
+            .envs(self.variables.clone())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

@@ -165,7 +165,7 @@ scenario("what is shown, found and downloaded is what was written", async (user,
   const lines = (await download(user, "CSV")).text.trimEnd().split("\r\n");
   assert.deepEqual(
     lines.map((it) => it.split(",").slice(4, -1).join(" ")),
-    ['key "[""a.b""]" "price" "note"', `"'1.10" "KÖLN" -5 "a;'=1+1"`, `"'12E3" "Мир" "'19.90" "${long}"`],
+    ['key "[""a.b""]" "price" "note"', `"'1.10" "KÖLN" -5 "a;'=1+1"`, `"'12E3" "Мир" 19.90 "${long}"`],
   );
 });
 

@@ -7,6 +7,7 @@ import "./groups.js";
 import "./schemas.js";
 import "./produce.js";
 import "./events.js";
+import "./nodes.js";
 import "./backup.js";
 import "./frame.js";
 import "./rules.js";

@@ -102,7 +102,7 @@ fn web_node(node: &TestNode) -> Arc<Node> {
         frame_limit: 1 << 20,
         idle_after: crate::support::node::DEADLINE,
         connections: Default::default(),
-        open: Default::default(),
+        successions: Default::default(),
         stop: Default::default(),
     })
 }

@@ -7,6 +7,7 @@ use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsRespons
 use klamm_protocol::backup::{BackupStepResponse, ListBackupsResponse, RunBackupResponse};
 use klamm_protocol::balance::BalanceResponse;
 use klamm_protocol::bucket::{DescribeBucketResponse, TakeBucketResponse};
+use klamm_protocol::connections::DescribeConnectionsResponse;
 use klamm_protocol::doctor::{DescribeProblemsResponse, FindUnreadResponse};
 use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
 use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
@@ -146,6 +147,7 @@ first_errors! {
     FindIdleWorkersResponse:;
     CallWorkersResponse:;
     DescribeSessionResponse:;
+    DescribeConnectionsResponse: own;
     PeerHelloResponse: own;
     PeerProofResponse: own;
     JoinClusterResponse: own;

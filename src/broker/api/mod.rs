@@ -13,6 +13,7 @@ mod authorization;
 mod changes;
 pub mod cluster;
 pub mod config;
+pub mod connections;
 pub mod data;
 mod deduplicate;
 pub mod dispatch;

@@ -18,6 +18,7 @@ pub(super) mod requests {
     pub use klamm_protocol::backup::{BackupStepRequest, ListBackupsRequest, RunBackupRequest};
     pub use klamm_protocol::balance::BalanceRequest;
     pub use klamm_protocol::bucket::{DescribeBucketRequest, TakeBucketRequest};
+    pub use klamm_protocol::connections::DescribeConnectionsRequest;
     pub use klamm_protocol::doctor::{DescribeProblemsRequest, FindUnreadRequest};
     pub use klamm_protocol::events::{CopyEventsRequest, DescribeEventsRequest};
     pub use klamm_protocol::front::{ActAsRequest, AppendAtRequest, ForwardHttpRequest};
@@ -212,6 +213,7 @@ macro_rules! each_api {
         FindIdleWorkers(FindIdleWorkersRequest) 0..=0 Internal => peer::workers::find [access: Nodes];
         CallWorkers(CallWorkersRequest) 0..=0 Internal => peer::workers::call [access: Nodes];
         DescribeSession(DescribeSessionRequest) 0..=0 Reading => access::describe_session [access: Commands];
+        DescribeConnections(DescribeConnectionsRequest) 0..=0 Reading => cluster::describe_connections [access: Commands] [needs Describe];
     } };
 }
 pub(super) use each_api;

@@ -4,6 +4,7 @@
 pub mod current_config;
 pub mod endpoints;
 pub mod failovers;
+pub mod first_topics;
 pub mod metadata_cache;
 pub mod publisher;
 pub mod topics;

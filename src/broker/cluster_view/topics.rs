@@ -170,6 +170,10 @@ impl Broker {
     }
 
     fn missing_topic(&self, name: &str) -> CreatableTopic {
+        // A client may ask for it before the node has created it.
+        if let Some(topic) = self.first_topics.lock().iter().find(|it| it.name == name) {
+            return topic.to_request();
+        }
         let topic =
             CreatableTopic::default().with_name(TopicName(StrBytes::from_string(name.to_owned())));
         let config = self.config();

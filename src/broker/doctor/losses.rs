@@ -75,7 +75,7 @@ fn given_up(
         }
         _ if has_dead_letters => format!("`klamm share redrive {name}` counts their dead letters."),
         Reason::DeliveryLimit => format!(
-            "The group keeps no dead letters, so they are not delivered again. A delivery fails if the worker releases the job or dies, or if its lock expires after share.record.lock.duration.ms. To outlast a short outage, run `klamm config alter --group {name} --add-config share.retry.backoff.ms=5s`. To keep failed jobs, set its errors.deadletterqueue.topic.name."
+            "The group keeps no dead letters, so they are not delivered again. A delivery fails if the worker releases the job or dies, or if its lock expires after share.record.lock.duration.ms. To outlast a short outage, run `klamm config alter --group {name} --config share.retry.backoff.ms=5s`. To keep failed jobs, set its errors.deadletterqueue.topic.name."
         ),
         _ => "To keep such jobs, set the group's errors.deadletterqueue.topic.name.".to_owned(),
     };

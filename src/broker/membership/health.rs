@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::Broker;
 use klamm_base::concerns::Concern;
-use klamm_protocol::node_state::{END_SET_ASIDE, SHORTER_LOG, UNCLEAN_ELECTION};
+use klamm_protocol::node_state::{END_SET_ASIDE, NO_ACLS, SHORTER_LOG, UNCLEAN_ELECTION};
 use klamm_replica::manager::PossibleLoss;
 
 /// Number of partitions or paths that a sentence names.
@@ -14,10 +14,26 @@ const LONG_QUEUE: Duration = Duration::from_secs(10);
 /// A replica cannot tell these cases apart, because its high watermark trails that of its leader.
 const USUALLY_HARMLESS: &str = "That is normal after a failover. No record with acks=all is lost then, unless the log of the new leader was damaged or elected uncleanly. ";
 
+/// An authorizer that lets everybody in looks like a protection.
+pub fn lack_of_acls(broker: &Broker) -> Option<Concern> {
+    let config = &broker.config().authorizer;
+    let has_acls = broker.metadata.image().access().acls().next().is_some();
+    if has_acls || !config.is_enabled() || !config.allow_everyone_if_no_acl_found {
+        return None;
+    }
+    Some(Concern {
+        problem: "Every client may do everything, because allow.everyone.if.no.acl.found is true and the cluster has no ACLs.".into(),
+        advice: "A resource is protected from its first ACL on. `klamm acl allow --help` has examples.".into(),
+    })
+}
+
 /// What is wrong now, with the kind of each problem.
 pub fn problems(broker: &Broker) -> Vec<(&'static str, Concern)> {
     let raised = broker.concerns().all().into_iter();
     let mut found: Vec<_> = raised.map(|(kind, _, concern)| (kind, concern)).collect();
+    if broker.controller.is_active() {
+        found.extend(lack_of_acls(broker).map(|concern| (NO_ACLS, concern)));
+    }
     let mut add = |kind, problem, advice| found.push((kind, Concern { problem, advice }));
     let (id, logs) = (broker.id, &broker.replicas.logs);
     let repair = format!("Repair or replace the disk, and restart node {id}.");

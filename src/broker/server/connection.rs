@@ -28,7 +28,6 @@ use tokio::time::Sleep;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::closed::{Closed, invalid_frame, unreadable};
-use super::connections::Connections;
 use super::handover::{HttpConnection, begins_http};
 use super::input::Input;
 use super::limits::Admission;
@@ -37,6 +36,7 @@ use super::node_watch::NodeWatch;
 use super::sending;
 use super::shared::Shared;
 use super::stream::Stream;
+use super::succession::Successions;
 use super::turn::Turn;
 use crate::api::dispatch::{Dispatched, dispatch};
 use crate::api::reply::Pending;
@@ -124,7 +124,7 @@ pub struct Connection {
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
     stopping: bool,
     turn: Turn,
-    open: Arc<Connections>,
+    successions: Arc<Successions>,
     watch: Option<Box<NodeWatch>>,
 }
 
@@ -160,7 +160,7 @@ impl Connection {
             stop: Box::pin(shared.stop.clone().cancelled_owned()),
             stopping: false,
             turn: Turn::default(),
-            open: shared.open.clone(),
+            successions: shared.successions.clone(),
             watch: None,
         }
     }
@@ -328,7 +328,7 @@ impl Connection {
     /// For the connection of another node: waits until its predecessor has ended, and queues keep-alives.
     fn poll_watch(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Closed>> {
         if self.watch.is_none() {
-            self.watch = NodeWatch::of(&self.session, &self.open.successions);
+            self.watch = NodeWatch::of(&self.session, &self.successions);
         }
         let Some(watch) = &mut self.watch else {
             return Poll::Ready(Ok(()));

@@ -256,7 +256,7 @@ impl Listener {
         let unsent = shared.broker.response_memory.unsent_in_socket();
         system().limit_unsent(&SockRef::from(&stream), unsent);
         let session = Session::new(shared.broker.clone(), self.name.clone(), peer, local);
-        let listed = shared.open.add(session.clone());
+        let listed = shared.broker.connections.add(session.clone());
         let broker = shared.broker.clone();
         let ended = session.clone();
         let (tls, shared) = (self.tls.clone(), shared.clone());

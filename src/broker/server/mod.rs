@@ -3,7 +3,6 @@
 
 mod closed;
 pub mod connection;
-pub mod connections;
 pub mod handover;
 mod input;
 mod inside;

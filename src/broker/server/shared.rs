@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::connections::Connections;
 use super::limits::ConnectionLimits;
 use super::lobby::Lobby;
+use super::succession::Successions;
 use crate::Broker;
 
 #[derive(Clone)]
@@ -23,7 +23,6 @@ pub struct Shared {
     /// `connections.max.idle.ms`.
     pub idle_after: Duration,
     pub connections: TaskTracker,
-    /// The same connections, for `klamm cluster connections`.
-    pub open: Arc<Connections>,
+    pub successions: Arc<Successions>,
     pub stop: CancellationToken,
 }

@@ -17,7 +17,7 @@ use klamm_protocol::peer::Purpose;
 
 /// By the process of the other node, and the purpose.
 #[derive(Default)]
-pub(super) struct Successions(Mutex<HashMap<(Uuid, Purpose), Newest>>);
+pub struct Successions(Mutex<HashMap<(Uuid, Purpose), Newest>>);
 
 #[derive(Default)]
 struct Newest {
@@ -35,7 +35,7 @@ pub(super) struct Succession {
 }
 
 impl Successions {
-    pub fn enter(&self, process: Uuid, purpose: Purpose, number: i64) -> Succession {
+    pub(super) fn enter(&self, process: Uuid, purpose: Purpose, number: i64) -> Succession {
         let mut all = self.0.lock();
         if all.len() == all.capacity() {
             all.retain(|_, newest| newest.exclusive.strong_count() > 0);

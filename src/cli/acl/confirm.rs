@@ -9,13 +9,26 @@ use klamm_client::Client;
 pub use klamm_client::acls::review::Change;
 use klamm_client::acls::review::{Author, Objection, review};
 
-/// Fails if there is an objection, unless the user confirms the change.
-pub async fn confirm(client: &Client, change: Change<'_>) -> Result {
+/// Prints the warnings of the review, and returns its objection.
+async fn reviewed(client: &Client, change: Change<'_>) -> Result<Option<Objection>> {
     let review = review(client, &Author::of(client).await?, &change).await?;
     for warning in review.warnings {
         note(format!("warning: {warning}"));
     }
-    match review.objection {
+    Ok(review.objection)
+}
+
+/// For a dry run, in which an objection is only a warning.
+pub async fn preview(client: &Client, change: Change<'_>) -> Result {
+    if let Some(objection) = reviewed(client, change).await? {
+        note(format!("warning: {objection}"));
+    }
+    Ok(())
+}
+
+/// Fails if there is an objection, unless the user confirms the change.
+pub async fn confirm(client: &Client, change: Change<'_>) -> Result {
+    match reviewed(client, change).await? {
         None => Ok(()),
         Some(Objection::NoEffect(why)) => Err(CliError::failed_with_tip(
             why,

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::confirm::{Change, confirm};
+use super::confirm::{Change, confirm, preview};
 use super::explained;
 use super::rules::{self, Operations, Resources};
 use super::wire::{self, Row};
@@ -42,6 +42,9 @@ pub struct Remove {
     /// Remove the rules without asking, even those of the last administrator
     #[arg(long, short)]
     yes: bool,
+    /// Show what would be removed; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl Remove {
@@ -66,22 +69,32 @@ impl Remove {
         }
         if self.resources.all().is_empty() {
             let names: Vec<String> = found.iter().map(ToString::to_string).collect();
-            confirm_deletion("rule", &names, self.yes).await?;
+            confirm_deletion("rule", &names, self.yes || self.dry_run).await?;
         }
-        if !self.yes {
-            let change = Change {
-                removed_rules: &found,
-                ..Change::default()
-            };
-            confirm(client, change).await?;
-        }
-        let results = client.delete_acls(&found).await?;
+        let change = Change {
+            removed_rules: &found,
+            ..Change::default()
+        };
+        let results = if self.dry_run {
+            preview(client, change).await?;
+            found.iter().map(|_| Ok(())).collect()
+        } else {
+            if !self.yes {
+                confirm(client, change).await?;
+            }
+            client.delete_acls(&found).await?
+        };
         let outcomes = found.iter().zip(results).map(|(acl, result)| Outcome {
             name: acl.to_string(),
             result: result.map(|()| Row::from(acl)),
         });
         conclude(format, "rules", outcomes.collect(), |name, _| {
-            format!("Removed the rule: {name}.")
+            let verb = if self.dry_run {
+                "Would remove"
+            } else {
+                "Removed"
+            };
+            format!("{verb} the rule: {name}.")
         })
     }
 

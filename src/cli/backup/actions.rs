@@ -1,5 +1,6 @@
 //! `klamm backup now`, `verify` and `purge`.
 
+use std::fmt;
 use std::io::{self, IsTerminal};
 use std::sync::Arc;
 
@@ -55,12 +56,16 @@ pub struct Verify {
     after_help = "Use it to erase deleted records from the bucket, or to make room in a full one. It takes a new restore point, which is the only one afterwards. Then it looks at the bucket: the exit code is 1 if deleted records are left, and the command names their partitions.
 
 Examples:
+  klamm backup purge --dry-run
   klamm backup purge"
 )]
 pub struct Purge {
     /// Purge without asking
     #[arg(long, short)]
     yes: bool,
+    /// Show what would be deleted; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 /// The fields are those of the commands' JSON.
@@ -254,6 +259,12 @@ fn judge_check(check: Option<Check>, point_ms: Option<TimestampMs>) -> Result {
 impl Purge {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         describe_points(client).await?;
+        if self.dry_run {
+            let doomed = Doomed::list(client).await?;
+            return format.print(&doomed, || {
+                format!("Would delete {doomed} from the bucket for good.\n")
+            });
+        }
         if !self.yes {
             confirm(client).await?;
         }
@@ -279,12 +290,35 @@ impl Purge {
     }
 }
 
+/// What a purge deletes.
+#[derive(Serialize)]
+struct Doomed {
+    restore_points: usize,
+    deleted_topics: usize,
+}
+
+impl Doomed {
+    async fn list(client: &Client) -> Result<Self> {
+        let listed = client.list_backups().await?;
+        Ok(Self {
+            restore_points: listed.restore_points.len(),
+            deleted_topics: listed.deleted_topics.len(),
+        })
+    }
+}
+
+impl fmt::Display for Doomed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let points = plural(self.restore_points as i64, "restore point");
+        let topics = plural(self.deleted_topics as i64, "deleted topic");
+        write!(f, "{points} and {topics}")
+    }
+}
+
 async fn confirm(client: &Client) -> Result {
-    let listed = client.list_backups().await?;
     note(format!(
-        "This deletes {} and {} from the bucket for good. Earlier mistakes can then no longer be undone.",
-        plural(listed.restore_points.len() as i64, "restore point"),
-        plural(listed.deleted_topics.len() as i64, "deleted topic"),
+        "This deletes {} from the bucket for good. Earlier mistakes can then no longer be undone.",
+        Doomed::list(client).await?
     ));
     if !io::stdin().is_terminal() {
         return Err(CliError::failed_with_tip(

@@ -42,6 +42,9 @@ pub struct TakeOver {
     /// Give up the records that the owner has uploaded since this cluster was restored
     #[arg(long)]
     accept_loss: bool,
+    /// Show the owner, and what would be given up; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Args)]
@@ -71,7 +74,13 @@ impl Bucket {
             accept_loss,
         } = self;
         if take_over {
-            TakeOver { yes, accept_loss }.run(client, format).await
+            TakeOver {
+                yes,
+                accept_loss,
+                dry_run: false,
+            }
+            .run(client, format)
+            .await
         } else {
             Status {}.run(client, format).await
         }
@@ -89,6 +98,13 @@ impl Status {
 impl TakeOver {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let mut backup = describe(client, true).await?;
+        if self.dry_run {
+            if !backup.is_owner {
+                note(question(&backup));
+            }
+            note("Nothing was changed.");
+            return format.print(&backup, || text(&backup));
+        }
         if !backup.is_owner {
             if backup.newer_backup.is_some() && !self.accept_loss {
                 note(question(&backup));

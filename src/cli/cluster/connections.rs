@@ -1,5 +1,4 @@
-//! `klamm cluster connections`: reads `/connections` from the brokers' HTTP listeners twice, and
-//! shows the difference. Kafka's protocol has no request for this.
+//! `klamm cluster connections`: asks the brokers for their connections twice, and shows the difference.
 
 use std::collections::{BTreeSet, HashMap};
 use std::io;
@@ -14,8 +13,9 @@ use tokio::time::{sleep, timeout};
 use crate::connect::seconds;
 use crate::error::{CliError, Result};
 use crate::output::{Format, Table, note, or_dash};
+use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
-use klamm_broker::server::connections::{OpenConnection, OpenConnections};
+use klamm_base::open_connections::{OpenConnection, OpenConnections};
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
 use klamm_client::configs::ConfigResource;
@@ -31,7 +31,7 @@ const ANSWER_MAX: usize = 64 << 20;
 
 #[derive(Args)]
 #[command(
-    after_help = "Works only with klamm brokers that have http.listener set.
+    after_help = "Works only with klamm, and needs DESCRIBE on the cluster. Without that right, and for releases before 0.6, it reads the HTTP listener of each broker.
 
 Examples:
   klamm cluster connections
@@ -42,7 +42,7 @@ pub struct Connections {
     /// Brokers to ask [default: all]
     #[arg(long, value_name = "IDS", value_delimiter = ',')]
     broker: Vec<BrokerId>,
-    /// HTTP listener to ask [default: http.listener of the brokers]
+    /// Ask this HTTP listener instead
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "broker")]
     http: Option<Address>,
     /// Seconds to count requests and bytes
@@ -67,15 +67,14 @@ struct Row {
 
 impl Connections {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        let listeners = match &self.http {
-            Some(address) => vec![address.clone()],
-            None => self.listeners(client).await?,
-        };
-        let before = try_join_all(listeners.iter().map(ask)).await?;
+        let before = self.list(client).await?;
         sleep(self.over).await;
-        let after = try_join_all(listeners.iter().map(ask)).await?;
+        let after = self.list(client).await?;
         let mut rows = Vec::new();
-        for (before, after) in before.iter().zip(&after) {
+        for after in &after {
+            let Some(before) = before.iter().find(|it| it.broker == after.broker) else {
+                continue;
+            };
             if after.total > after.connections.len() {
                 note(format!(
                     "Broker {} has {} connections; the oldest {} are shown.",
@@ -90,25 +89,35 @@ impl Connections {
         format.print(&rows, || table(&rows))
     }
 
-    async fn listeners(&self, client: &Client) -> Result<Vec<Address>> {
+    async fn list(&self, client: &Client) -> Result<Vec<OpenConnections>> {
+        if let Some(listener) = &self.http {
+            return Ok(vec![ask(listener).await?]);
+        }
         let brokers = client.metadata(Topics::None, false).await?.brokers;
         let all = || brokers.keys().copied().collect();
         let wanted: BTreeSet<BrokerId> = match self.broker.is_empty() {
             true => all(),
             false => self.broker.iter().copied().collect(),
         };
-        let listeners = wanted.into_iter().map(async |id| {
+        let lists = wanted.into_iter().map(async |id| {
             let Some(broker) = brokers.get(&id) else {
                 return Err(ClientError::UnknownBroker(id).into());
             };
+            match client.connections(id).await {
+                Ok(Some(open)) => return Ok(open),
+                Err(error) if error.code() != Some(ErrorCode::ClusterAuthorizationFailed) => {
+                    return Err(error.into());
+                }
+                Ok(None) | Err(_) => {}
+            }
             let configs = client
                 .describe_configs(&ConfigResource::Broker(id), false)
                 .await?;
             let configured = configs.into_iter().find(|entry| entry.name == KEY);
             let configured = configured.map(|entry| entry.value);
-            listener(id, &broker.address, configured)
+            ask(&listener(id, &broker.address, configured)?).await
         });
-        try_join_all(listeners).await
+        try_join_all(lists).await
     }
 }
 

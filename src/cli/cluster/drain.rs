@@ -50,6 +50,9 @@ pub struct Resume {
     /// Do not wait for replicas that are catching up; the periodic elections give them their leads
     #[arg(long)]
     no_wait: bool,
+    /// Show how many leads would return; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Serialize)]
@@ -143,6 +146,24 @@ impl Resume {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let node = self.node;
         state_with(client, node).await?;
+        if self.dry_run {
+            let is_away =
+                |p: &Partition| p.replicas.first() == Some(&node) && p.leader != Some(node);
+            let answer = Resumed {
+                node,
+                leads: partitions(client, |p| p.leader == Some(node)).await?.len(),
+                missing_leads: partitions(client, is_away).await?.len(),
+                hides_topics: client.hides_topics().await?,
+            };
+            return format.print(&answer, || {
+                let leads = plural(answer.missing_leads as i64, "lead");
+                let text = format!("Node {node} would get {leads} back.\n");
+                match answer.hides_topics {
+                    true => format!("{text}{INCOMPLETE}\n"),
+                    false => text,
+                }
+            });
+        }
         note(format!("Resuming node {node}."));
         let mut told_at = Instant::now();
         let mut state = client.change_nodes(Action::Resume, &[node]).await?;

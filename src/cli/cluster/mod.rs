@@ -59,8 +59,10 @@ enum ClusterCommand {
     /// Elect the preferred leaders, or leaders for partitions that have none
     Elect(elect::Elect),
     /// The earlier name of 'klamm backup status' and 'klamm backup take-over'
+    #[command(hide = true)]
     Bucket(crate::backup::status::Bucket),
-    /// Continue from stopped nodes after the majority is lost, or turn a backup into a cluster
+    /// Continue from stopped nodes after the majority is lost, or from copies of their directories
+    #[command(mut_args = recover::hide_earlier_options)]
     Recover(recover::Recover),
     /// Show a summary of the cluster
     Info(info::Info),

@@ -8,11 +8,12 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::error::{CliError, Result};
+use crate::moves;
 use crate::outcome::tell_failures;
 use crate::output::{Format, Table, note, report};
 use crate::partitions::TopicPartitions;
+use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
-use klamm_base::{ErrorCode, units};
 use klamm_client::Client;
 use klamm_client::configs::{ConfigChange, ConfigResource};
 use klamm_client::log_dirs::{Dir, Replica, dirs_of};
@@ -34,7 +35,7 @@ const TELL_AFTER: Duration = Duration::from_secs(5);
 
 Examples:
   klamm cluster move-logs 1 --even --dry-run
-  klamm cluster move-logs 1 --from /disk2/klamm --throttle 50MiB
+  klamm cluster move-logs 1 --from /disk2/klamm --rate 50MiB
   klamm cluster move-logs 1 orders:0-3 payments --to /disk3/klamm
   klamm cluster move-logs 1 --cancel"
 )]
@@ -55,11 +56,11 @@ pub struct MoveLogs {
     #[arg(long, conflicts_with_all = ["partitions", "from", "to", "cancel"])]
     even: bool,
     /// Stop running moves; the replicas stay where they are
-    #[arg(long, conflicts_with_all = ["to", "throttle", "no_wait"])]
+    #[arg(long, conflicts_with_all = ["to", "rate", "no_wait"])]
     cancel: bool,
     /// Limit this and later moves of the node to this many bytes per second
-    #[arg(long, value_name = "SIZE", value_parser = units::size)]
-    throttle: Option<u64>,
+    #[arg(long, alias = "throttle", value_name = "SIZE", value_parser = moves::rate)]
+    rate: Option<i64>,
     /// Do not wait until the replicas have moved
     #[arg(long)]
     no_wait: bool,
@@ -160,7 +161,7 @@ impl MoveLogs {
         } else {
             note(format!("moving {} on node {}", answer.amount(), self.node));
         }
-        if let Some(rate) = self.throttle {
+        if let Some(rate) = self.rate {
             let (name, value) = (THROTTLE.to_owned(), rate.to_string());
             let (node, change) = (
                 ConfigResource::Broker(self.node),
@@ -237,8 +238,8 @@ impl MoveLogs {
             (_, true, false) => format!("Cancelled the move of {amount}.\n"),
             (_, _, true) => {
                 let seconds = self
-                    .throttle
-                    .map(|rate| answer.size_bytes as u64 / rate.max(1));
+                    .rate
+                    .map(|rate| answer.size_bytes as u64 / rate.unsigned_abs());
                 let time = seconds.map(|it| format!(", in about {} min", it.div_ceil(60)));
                 format!(
                     "{}\n{amount} would move{}.\n",

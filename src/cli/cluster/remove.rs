@@ -30,7 +30,7 @@ The command changes nothing if the other nodes are too few, or have too little f
 If the command is interrupted, the moves continue and the nodes stay leaving. Run it again to finish, or with --cancel.
 
 Examples:
-  klamm cluster remove 3 --plan
+  klamm cluster remove 3 --dry-run
   klamm cluster remove 4 5 --rate 50MiB
   klamm cluster remove 3 --keep
   klamm cluster remove 3 --cancel"
@@ -40,7 +40,7 @@ pub struct Remove {
     #[arg(value_name = "ID", required = true, value_delimiter = ',')]
     nodes: Vec<BrokerId>,
     /// Show the moves, their bytes and their time; change nothing
-    #[arg(long, visible_alias = "plan")]
+    #[arg(long, alias = "plan")]
     dry_run: bool,
     /// Bytes per second into, and out of, each node until all moves have ended [default: reassignment.throttled.rate]
     #[arg(long, value_name = "SIZE", value_parser = moves::rate)]

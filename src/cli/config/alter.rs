@@ -17,17 +17,17 @@ use klamm_client::configs::{ConfigChange, ConfigResource};
 
 #[derive(Args)]
 #[command(after_help = "Examples:
-  klamm config alter --topic orders --add-config retention.ms=7d --add-config cleanup.policy=compact,delete
+  klamm config alter --topic orders --config retention.ms=7d --config cleanup.policy=compact,delete
   klamm config alter --topic orders --delete-config retention.ms
-  klamm config alter --broker-defaults --add-config log.retention.bytes=10GiB
+  klamm config alter --broker-defaults --config log.retention.bytes=10GiB
   klamm config alter --topic orders --append cleanup.policy=compact --dry-run
-  klamm config alter --broker-logger 1 --add-config klamm.coordinator=DEBUG")]
+  klamm config alter --broker-logger 1 --config klamm.coordinator=DEBUG")]
 pub struct Alter {
     #[command(flatten)]
     entity: Entity,
     /// Set a config; can be repeated. Sizes and durations can have units
-    #[arg(long, short, value_name = "KEY=VALUE", required_unless_present_any = ["delete_config", "append", "subtract"])]
-    add_config: Vec<Setting>,
+    #[arg(long, short, alias = "add-config", short_alias = 'a', value_name = "KEY=VALUE", required_unless_present_any = ["delete_config", "append", "subtract"])]
+    config: Vec<Setting>,
     /// Reset a config to its default; can be repeated
     #[arg(long, short, value_name = "KEY", value_delimiter = ',')]
     delete_config: Vec<String>,
@@ -62,7 +62,7 @@ impl Alter {
             client,
             &resource,
             &changes,
-            &self.add_config,
+            &self.config,
             self.yes || self.dry_run,
         )
         .await?;
@@ -76,11 +76,7 @@ impl Alter {
                     "an administrator can allow this: klamm acl allow USER write DEAD-LETTER-TOPIC";
                 return Err(CliError::failed_with_tip(error.to_string(), tip));
             }
-            let settings = self
-                .add_config
-                .iter()
-                .chain(&self.append)
-                .chain(&self.subtract);
+            let settings = self.config.iter().chain(&self.append).chain(&self.subtract);
             let keys = settings
                 .map(|setting| &setting.key)
                 .chain(&self.delete_config);
@@ -105,7 +101,7 @@ impl Alter {
 
     fn changes(&self, scope: &Scope) -> Result<Vec<ConfigChange>, String> {
         let mut changes = Vec::new();
-        for setting in &self.add_config {
+        for setting in &self.config {
             changes.push(ConfigChange::Set {
                 name: setting.key.clone(),
                 value: without_brackets(setting.plain(scope)?),
@@ -159,7 +155,7 @@ mod tests {
                 broker_logger: None,
                 group: None,
             },
-            add_config: add.iter().map(|text| text.parse().unwrap()).collect(),
+            config: add.iter().map(|text| text.parse().unwrap()).collect(),
             delete_config: vec!["flush.ms".into()],
             append: Vec::new(),
             subtract: Vec::new(),

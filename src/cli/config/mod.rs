@@ -18,7 +18,7 @@ use klamm_client::configs::ConfigResource;
 #[derive(Args)]
 #[command(after_help = "Examples:
   klamm config describe --topic orders --all
-  klamm config alter --topic orders --add-config retention.ms=7d
+  klamm config alter --topic orders --config retention.ms=7d
   klamm config keys retention
   klamm config import server.properties > klamm.toml")]
 pub struct ConfigArgs {

@@ -83,6 +83,8 @@ pub struct Connect {
     servers: Vec<Address>,
     timeout: Duration,
     login: Login,
+    /// The server is the node in this container.
+    is_own_node: bool,
 }
 
 impl Connect {
@@ -97,7 +99,12 @@ impl Connect {
             operation_timeout: self.timeout,
             ..ClientOptions::default()
         };
-        Arc::new(Client::of_one_cluster(self.servers.clone(), options))
+        let client = Client::of_one_cluster(self.servers.clone(), options);
+        Arc::new(if self.is_own_node {
+            client.beside_its_node()
+        } else {
+            client
+        })
     }
 
     /// Creates a client of the schema registry. It connects later.
@@ -122,11 +129,12 @@ impl FromArgMatches for Connect {
         let wrong =
             |error: CliError| clap::Error::raw(ErrorKind::ValueValidation, format!("{error}\n"));
         let source = matches.value_source("bootstrap_server");
-        let mut login = Login::default();
+        let (mut login, mut is_own_node) = (Login::default(), false);
         if !WITHOUT_BROKER.contains(&tips::command()) {
             login = options.login.resolve().map_err(wrong)?;
             if login.servers.is_empty() && source == Some(ValueSource::DefaultValue) {
                 login = at_own_node(login).map_err(wrong)?;
+                is_own_node = !login.servers.is_empty();
             }
         }
         let user = login
@@ -144,6 +152,7 @@ impl FromArgMatches for Connect {
             servers,
             timeout: options.timeout,
             login,
+            is_own_node,
         })
     }
 

@@ -10,6 +10,7 @@ use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_client::bounds::{Bounds, bounds};
+use klamm_client::consumer::Position;
 use klamm_client::group::member::{Member, MemberOptions};
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::watch::PartitionCounts;
@@ -29,12 +30,12 @@ pub struct Membership {
     /// beginning.
     existed: PartitionCounts,
     /// Offsets after the last printed records that are not committed yet.
-    pending: BTreeMap<TopicPartition, Offset>,
+    pending: BTreeMap<TopicPartition, Position>,
 }
 
 /// The partitions that a member must read.
 pub struct Assigned {
-    pub positions: BTreeMap<TopicPartition, Offset>,
+    pub positions: BTreeMap<TopicPartition, Position>,
     pub bounds: BTreeMap<TopicPartition, Bounds>,
 }
 
@@ -83,8 +84,11 @@ impl Membership {
             } else {
                 bounds.latest
             };
-            let left_off = committed.get(partition).map(|committed| committed.offset);
-            let position = left_off.unwrap_or(otherwise);
+            let left_off = committed.get(partition).map(|committed| Position {
+                offset: committed.offset,
+                epoch: committed.leader_epoch,
+            });
+            let position = left_off.unwrap_or(otherwise.into());
             if left_off.is_none() {
                 if is_later {
                     later += 1;
@@ -96,6 +100,13 @@ impl Membership {
                 self.pending.insert(partition.clone(), position);
             }
             positions.insert(partition.clone(), position);
+        }
+        let all = Vec::from_iter(positions.clone());
+        let truncated = again_after_timeout(async || client.truncations(all.clone()).await).await?;
+        for (partition, end) in truncated {
+            warn_of_truncation(&partition, positions[&partition].offset, end);
+            self.pending.insert(partition.clone(), end);
+            positions.insert(partition, end);
         }
         note(self.assignment_note(partitions.len() as i64 - later, new));
         if later > 0 {
@@ -140,9 +151,9 @@ impl Membership {
         Ok(self.member.rebalance().await?)
     }
 
-    /// Marks all records before `offset` as printed.
-    pub fn done(&mut self, partition: &TopicPartition, offset: Offset) {
-        self.pending.insert(partition.clone(), offset);
+    /// Marks all records before a position as printed.
+    pub fn done(&mut self, partition: &TopicPartition, position: Position) {
+        self.pending.insert(partition.clone(), position);
     }
 
     /// Commits the offsets of printed records. Partitions that moved to another member are left to
@@ -185,6 +196,14 @@ impl Membership {
         committed?;
         Ok(left?)
     }
+}
+
+pub fn warn_of_truncation(partition: &TopicPartition, offset: Offset, end: Position) {
+    note(format!(
+        "warning: the log of {partition} was truncated after offsets {0} to {1} had been read, as by an unclean election; continuing at offset {0}",
+        end.offset,
+        offset - 1
+    ));
 }
 
 /// A frozen broker uses up the whole time of an operation. Another one has taken over by then.

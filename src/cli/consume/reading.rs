@@ -9,15 +9,15 @@ use std::time::Duration;
 use tokio::time::{Instant, interval, sleep};
 
 use super::decoding;
-use super::membership::{Assigned, COMMIT_INTERVAL, Membership};
+use super::membership::{Assigned, COMMIT_INTERVAL, Membership, warn_of_truncation};
 use super::transactions::ShownTransactions;
 use crate::error::{CliError, Result};
 use crate::output::{self, note};
 use crate::runtime;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_base::ids::{NO_LEADER_EPOCH, Offset, TimestampMs, TopicPartition};
 use klamm_client::bounds::{Bounds, bounds};
-use klamm_client::consumer::{Fetched, Polled};
+use klamm_client::consumer::{Fetched, Polled, Position};
 use klamm_client::name::NameOrPattern;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::records::choice::Choice;
@@ -112,6 +112,7 @@ impl Reading {
                         self.on_records(fetched).await?;
                     }
                     Ok(Polled::OutOfRange { partition, offset }) => self.on_out_of_range(&partition, offset).await?,
+                    Ok(Polled::Truncated { partition, offset, end }) => self.on_truncated(&partition, offset, end).await?,
                     Err(error) => self.on_error(error).await?,
                 },
                 rebalance = rebalance(&mut self.group) => {
@@ -179,6 +180,7 @@ impl Reading {
             mut records,
             position,
             transactions,
+            epochs,
             ..
         } = fetched;
         let stop = self
@@ -213,7 +215,14 @@ impl Reading {
             }
         }
         if let Some(group) = &mut self.group {
-            group.done(&partition, done);
+            let epoch = epochs.before(done).unwrap_or(NO_LEADER_EPOCH);
+            group.done(
+                &partition,
+                Position {
+                    offset: done,
+                    epoch,
+                },
+            );
         }
         if position >= stop {
             self.consumer.remove(&partition);
@@ -231,6 +240,38 @@ impl Reading {
         }
         let written = self.writer.write_latest(records, &mut io::stdout());
         written.map_err(CliError::Output)
+    }
+
+    async fn on_truncated(
+        &mut self,
+        partition: &TopicPartition,
+        offset: Offset,
+        end: Position,
+    ) -> Result {
+        warn_of_truncation(partition, offset, end);
+        if let Some(group) = &mut self.group {
+            group.done(partition, end);
+        }
+        // The log may no longer reach the end of reading.
+        if let Some(stop) = self
+            .stop_at
+            .as_mut()
+            .and_then(|ends| ends.get_mut(partition))
+        {
+            let found = bounds(
+                &self.client,
+                std::slice::from_ref(partition),
+                self.isolation,
+            )
+            .await?;
+            *stop = found
+                .get(partition)
+                .map_or(*stop, |log| log.latest.min(*stop));
+            if end.offset >= *stop {
+                self.consumer.remove(partition);
+            }
+        }
+        Ok(())
     }
 
     /// The offset is outside of the log, because records were deleted or the log was truncated.
@@ -258,7 +299,7 @@ impl Reading {
             "warning: records of {partition} from offset {offset} {why}; continuing at offset {next}"
         ));
         if let Some(group) = &mut self.group {
-            group.done(partition, next);
+            group.done(partition, next.into());
         }
         // The end of reading may have been deleted, too.
         match self.stop_at.as_ref().and_then(|ends| ends.get(partition)) {
@@ -287,7 +328,7 @@ impl Reading {
     }
 
     /// Reads these partitions, except those that were already read completely.
-    pub fn assign(&mut self, positions: BTreeMap<TopicPartition, Offset>) {
+    pub fn assign(&mut self, positions: BTreeMap<TopicPartition, impl Into<Position>>) {
         let ends = self.stop_at.as_ref();
         let open = |partition: &TopicPartition, position: Offset| {
             ends.is_none_or(|ends| ends.get(partition).is_some_and(|end| position < *end))
@@ -295,7 +336,8 @@ impl Reading {
         self.consumer.assign(
             positions
                 .into_iter()
-                .filter(|(partition, position)| open(partition, *position)),
+                .map(|(partition, position)| (partition, position.into()))
+                .filter(|(partition, position): &(_, Position)| open(partition, position.offset)),
         );
     }
 

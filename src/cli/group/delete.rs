@@ -16,6 +16,7 @@ use klamm_base::ErrorCode;
 use klamm_client::Client;
 use klamm_client::jobs::deletion_warning;
 use klamm_client::name::NameOrPattern;
+use klamm_network::connection::ClientError;
 
 /// A group whose coordinator does not answer in this time cannot be deleted either.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -42,37 +43,54 @@ pub struct Delete {
     /// Do not ask, even if a pattern matches, or a share group has unfinished jobs
     #[arg(long, short)]
     yes: bool,
+    /// Show what would be deleted; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Serialize)]
 struct Deleted {
+    /// False if the group does not exist, and for a dry run.
     deleted: bool,
+    existed: bool,
 }
 
 impl Delete {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let Chosen { groups, by_pattern } =
             chosen_groups(client, &self.groups, self.all_groups).await?;
+        let yes = self.yes || self.dry_run;
         // --all-groups never asks, because existing scripts use it without --yes.
         if by_pattern || self.all_groups && io::stdin().is_terminal() {
-            confirm_deletion("group", &groups, self.yes).await?;
+            confirm_deletion("group", &groups, yes).await?;
         }
         if groups.is_empty() && !format.is_json() {
             note("There are no groups.");
         }
         for group in &groups {
             if let Ok(Some(warning)) = timeout(PATIENCE, dropped_jobs(client, group)).await {
-                confirm_warning(&warning, "Delete the group?", self.yes).await?;
+                confirm_warning(&warning, "Delete the group?", yes).await?;
             }
         }
         let mut outcomes = Vec::new();
         for group in groups {
-            let result = match client.delete_group(&group).await {
-                Ok(()) => Ok(Deleted { deleted: true }),
+            let result = if self.dry_run {
+                check_deletion(client, &group).await
+            } else {
+                client.delete_group(&group).await
+            };
+            let result = match result {
+                Ok(()) => Ok(Deleted {
+                    deleted: !self.dry_run,
+                    existed: true,
+                }),
                 Err(error)
                     if self.if_exists && error.code() == Some(ErrorCode::GroupIdNotFound) =>
                 {
-                    Ok(Deleted { deleted: false })
+                    Ok(Deleted {
+                        deleted: false,
+                        existed: false,
+                    })
                 }
                 Err(error) => Err(error),
             };
@@ -84,6 +102,7 @@ impl Delete {
         let concluded = conclude(format, "groups", outcomes, |name, done| {
             match done.deleted {
                 true => format!("Deleted group {name}."),
+                false if done.existed => format!("Would delete group {name}."),
                 false => format!("Group {name} does not exist."),
             }
         });
@@ -94,6 +113,17 @@ impl Delete {
             other => other,
         }
     }
+}
+
+/// Fails if the group does not exist, or has members.
+async fn check_deletion(client: &Client, group: &str) -> Result<(), ClientError> {
+    if client.describe_group(group).await?.is_active() {
+        return Err(ClientError::refused(
+            format!("group {group}"),
+            ErrorCode::NonEmptyGroup,
+        ));
+    }
+    Ok(())
 }
 
 /// `None` also if the group cannot be deleted. The deletion then says why.

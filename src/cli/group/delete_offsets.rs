@@ -27,12 +27,17 @@ pub struct DeleteOffsets {
     /// Topics, each with or without partitions
     #[arg(long, short, required = true, value_name = "TOPIC[:PARTITIONS]")]
     topic: Vec<TopicPartitions>,
+    /// Show what would be deleted; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Serialize)]
 struct Deleted {
     topic: String,
     partition: i32,
+    /// False for a dry run.
+    deleted: bool,
 }
 
 impl DeleteOffsets {
@@ -96,6 +101,23 @@ impl DeleteOffsets {
             }
         }
         let answers = match is_share {
+            _ if self.dry_run => {
+                let is_read = |topic: &str| {
+                    let mut assigned = description.members.iter().flat_map(|it| &it.assignment);
+                    assigned.any(|partition| *partition.topic == *topic)
+                };
+                let answers = partitions.into_iter().map(|partition| {
+                    let answer = if is_share && description.is_active() {
+                        Err(ErrorCode::NonEmptyGroup)
+                    } else if is_read(&partition.topic) {
+                        Err(ErrorCode::GroupSubscribedToTopic)
+                    } else {
+                        Ok(())
+                    };
+                    (partition, answer)
+                });
+                answers.collect()
+            }
             true => {
                 client
                     .delete_share_offsets(&self.group, &partitions)
@@ -109,6 +131,7 @@ impl DeleteOffsets {
                 Ok(()) => Ok(Deleted {
                     topic: partition.topic.to_string(),
                     partition: partition.partition,
+                    deleted: !self.dry_run,
                 }),
                 Err(code) => Err(ClientError::refused(
                     format!("offset of group {} in {partition}", self.group),
@@ -118,7 +141,12 @@ impl DeleteOffsets {
         };
         let outcomes = answers.into_iter().map(outcome).collect();
         conclude(format, "offsets", outcomes, |name, _| {
-            format!("Deleted the offset of group {} in {name}.", self.group)
+            let verb = if self.dry_run {
+                "Would delete"
+            } else {
+                "Deleted"
+            };
+            format!("{verb} the offset of group {} in {name}.", self.group)
         })
     }
 }

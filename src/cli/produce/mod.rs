@@ -16,6 +16,7 @@ use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
+use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -31,6 +32,7 @@ use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::time::Clock;
 use klamm_base::units;
 use klamm_client::input::feeder::Feeder;
+use klamm_client::input::pieces::{HIGHEST_LIMIT, Limit};
 use klamm_client::input::template::{DeliveryTime, InputForm, Template, header};
 use klamm_client::producer::{Acks, Deliveries, Delivery, ProducerOptions};
 use klamm_client::records::escapes::separator;
@@ -210,7 +212,8 @@ impl ProduceArgs {
         }
         let progress = self.progress()?;
         let stop = producer.stopper();
-        let feeder = Feeder::new(producer, self.template(), encoder, lookup, self.rate);
+        let limit = self.limit(client.clone());
+        let feeder = Feeder::new(producer, self.template(), encoder, lookup, self.rate, limit);
         let began = Clock::system().wall_ms();
         let oldest = feeder.oldest.clone();
         let (files, bar) = (self.files.clone(), progress.clone());
@@ -258,6 +261,23 @@ impl ProduceArgs {
             }) => Err(missing_target(client, &self.topic).await?),
             opened => Ok(opened?),
         }
+    }
+
+    /// The size at which a line cannot become a record of the topic.
+    fn limit(&self, client: Arc<Client>) -> Limit {
+        if self.compression != CodecName::None {
+            return Limit::new(Box::new(|| HIGHEST_LIMIT));
+        }
+        let (topic, runtime) = (self.topic.clone(), Handle::current());
+        Limit::new(Box::new(move || {
+            let described =
+                runtime.block_on(client.describe_key("max.message.bytes", [&*topic].into_iter()));
+            let largest = described
+                .ok()
+                .and_then(|mut all| all.remove(&topic)?.value?.parse::<usize>().ok());
+            // In JSON, a byte can take two hexadecimal digits.
+            largest.map_or(HIGHEST_LIMIT, |bytes| 2 * bytes + 1024)
+        }))
     }
 
     fn delivery(&self) -> Option<DeliveryTime> {

@@ -42,6 +42,9 @@ pub struct Remove {
     /// Remove only these limits [default: all]
     #[arg(long, value_enum, value_name = "LIMIT", value_delimiter = ',')]
     limit: Vec<Limit>,
+    /// Show what would be removed; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl Set {
@@ -81,12 +84,19 @@ impl Remove {
                 "'klamm quota list' shows all quotas",
             ));
         }
-        let changes = limits.keys().map(|key| (&**key, None));
-        wire::alter(client, &entity, changes).await?;
+        if !self.dry_run {
+            let changes = limits.keys().map(|key| (&**key, None));
+            wire::alter(client, &entity, changes).await?;
+        }
         let removed = limits.iter().map(|(key, value)| limit::words(key, *value));
         let removed: Vec<String> = removed.collect();
         format.print(&Row::new(&entity, limits), || {
-            format!("Removed for {}: {}.\n", words(&entity), removed.join(", "))
+            let verb = if self.dry_run {
+                "Would remove"
+            } else {
+                "Removed"
+            };
+            format!("{verb} for {}: {}.\n", words(&entity), removed.join(", "))
         })
     }
 }

@@ -32,16 +32,46 @@ pub struct Delete {
     /// Delete permanently without asking
     #[arg(long, short)]
     yes: bool,
+    /// Show what would be deleted; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl Delete {
     pub async fn run(self, registry: &Registry, format: Format) -> Result {
         let (subject, versions) = (&self.subject, self.versions(registry).await?);
+        let version = self.version.map(|_| versions[0]);
+        if !self.dry_run {
+            self.delete(registry, &versions, version).await?;
+        }
+        let answer = json!({
+            "subject": subject,
+            "versions": versions,
+            "permanent": self.permanent,
+            "deleted": !self.dry_run,
+        });
+        let what = match version {
+            Some(version) => format!("version {version} of subject {subject}"),
+            None => format!("subject {subject} (versions: {})", list(&versions)),
+        };
+        let verb = if self.dry_run {
+            "Would delete"
+        } else {
+            "Deleted"
+        };
+        format.print(&answer, || match self.permanent {
+            true => lines(&[format!("{verb} {what} permanently.")]),
+            false => lines(&[format!("{verb} {what}. Existing records stay readable.")]),
+        })
+    }
+
+    /// `version` is the only one of `versions`, or `None` for the whole subject.
+    async fn delete(&self, registry: &Registry, versions: &[i32], version: Option<i32>) -> Result {
+        let subject = &self.subject;
         if self.permanent {
             let names = versions.iter().map(|it| format!("{subject}@{it}"));
             confirm_deletion("schema", &names.collect::<Vec<_>>(), self.yes).await?;
         }
-        let version = self.version.map(|_| versions[0]);
         // A registry deletes permanently only what was deleted before.
         match registry.delete(subject, version, false).await {
             Err(RegistryError::Refused {
@@ -53,16 +83,7 @@ impl Delete {
         if self.permanent {
             registry.delete(subject, version, true).await?;
         }
-        let answer =
-            json!({ "subject": subject, "versions": versions, "permanent": self.permanent });
-        let what = match version {
-            Some(version) => format!("version {version} of subject {subject}"),
-            None => format!("subject {subject} (versions: {})", list(&versions)),
-        };
-        format.print(&answer, || match self.permanent {
-            true => lines(&[format!("Deleted {what} permanently.")]),
-            false => lines(&[format!("Deleted {what}. Existing records stay readable.")]),
-        })
+        Ok(())
     }
 
     /// The versions to delete. It needs only the right to describe the subject, which deleting includes.

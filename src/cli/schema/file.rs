@@ -264,7 +264,8 @@ impl SchemaFile {
                     message: format!("{}: {first}", self.name),
                     items,
                     tip: Some(format!(
-                        "'klamm schema diff' shows the changes; 'klamm schema compatibility {subject}' shows the level"
+                        "`klamm schema diff` shows the changes; `klamm schema compatibility {}` shows the level",
+                        klamm_base::words::argument(subject, "SUBJECT")
                     )),
                 }
             }

@@ -4,13 +4,18 @@
 use std::path::Path;
 
 use super::join::Join;
+use super::mounts::Container;
 use super::secure::{self, Options, Security};
 use super::{ServeArgs, copy, temporary};
 use crate::startup::given::Given;
+use crate::startup::image;
 use crate::startup::kafka_variables::KafkaVariables;
 use crate::{config_import, files, startup};
+use klamm_base::concerns::Concern;
 use klamm_base::config::protection::Protection;
 use klamm_base::config::{BrokerConfig, Inputs, Settings, load};
+use klamm_base::words::quoted;
+use klamm_broker::cluster_view::first_topics::FirstTopic;
 use klamm_network::peer::secret::Secrets;
 use klamm_network::security::tls::ServerTls;
 use klamm_storage::checkpoint::meta_properties;
@@ -24,6 +29,11 @@ pub(super) struct Configuration {
     pub is_temporary: bool,
     /// `--from-bucket`
     pub is_copy: bool,
+    pub is_in_image: bool,
+    /// The topics to create, each one once.
+    pub topics: Vec<FirstTopic>,
+    pub unused_mounts: Vec<Concern>,
+    pub warnings: Vec<String>,
 }
 
 pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
@@ -49,6 +59,11 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
         set,
         ..startup::of_environment()
     };
+    let environment = inputs.environment.clone();
+    let mut warnings = Vec::new();
+    if args.temporary {
+        warnings = temporary::forget_foreign(&mut inputs.environment);
+    }
     if let Some(url) = &args.from_bucket {
         copy::keep_only_store(&mut inputs, url);
     }
@@ -133,16 +148,67 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
             join.address
         ));
     }
-    match unexpanded(config.node.data_dirs()) {
-        Some(problem) => Err(problem),
-        None => Ok(Configuration {
-            settings,
-            security,
-            variables,
-            is_temporary: args.temporary,
-            is_copy: args.from_bucket.is_some(),
-        }),
+    if let Some(problem) = unexpanded(config.node.data_dirs()) {
+        return Err(problem);
     }
+    let is_in_image = image::is_in(&environment);
+    let mut unused_mounts = Vec::new();
+    if is_in_image {
+        unused_mounts = check_mounts(&environment, config.node.data_dirs(), args.temporary)?;
+    }
+    warnings.extend(variables.warnings());
+    warnings.extend(
+        unused_mounts
+            .iter()
+            .map(|it| format!("{} {}", it.problem, it.advice)),
+    );
+    let mut topics: Vec<FirstTopic> = Vec::new();
+    for topic in args.topic.iter().chain(variables.topics()) {
+        if topics.iter().all(|earlier| earlier.name != topic.name) {
+            topics.push(topic.clone());
+        }
+    }
+    Ok(Configuration {
+        settings,
+        security,
+        variables,
+        is_temporary: args.temporary,
+        is_copy: args.from_bucket.is_some(),
+        is_in_image,
+        topics,
+        unused_mounts,
+        warnings,
+    })
+}
+
+/// A new node refuses mounts that only Kafka would use. One that has data, or keeps none, reports them.
+fn check_mounts(
+    environment: &[(String, String)],
+    data_dirs: &[String],
+    is_temporary: bool,
+) -> Result<Vec<Concern>, String> {
+    let container = Container {
+        mounts: &std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default(),
+        environment,
+        data_dirs,
+        exists: &Path::exists,
+    };
+    let has_data = Path::new(&data_dirs[0])
+        .join(meta_properties::FILE_NAME)
+        .exists();
+    let concerns = Vec::from_iter(
+        container
+            .unused_mounts()
+            .iter()
+            .map(|it| it.concern(has_data)),
+    );
+    if has_data || is_temporary || concerns.is_empty() {
+        return Ok(concerns);
+    }
+    let errors = concerns
+        .iter()
+        .map(|it| format!("error: {}\n = help: {}", it.problem, it.advice));
+    Err(Vec::from_iter(errors).join("\n"))
 }
 
 /// The secrets on the command line. A script may keep an old one in `--join`, so the file wins.
@@ -214,7 +280,9 @@ fn unexpanded(dirs: &[String]) -> Option<String> {
             .find(|old| is_data(old) && !is_data(dir))?;
         Some(format!(
             "error: {dir} holds no data, but the directory '{old}' does, because an earlier version of klamm did not expand `~`\n \
-             = help: move it with: mv -T '{old}' '{dir}'"
+             = help: move it with: mv -T {} {}",
+            quoted(&old),
+            quoted(dir)
         ))
     })
 }

@@ -6,8 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use super::secure::Access;
 use crate::connect;
-use klamm_base::config::listeners::Protocol;
+use klamm_base::config::listeners::{AdvertisedHost, Protocol};
 use klamm_base::metrics::http::Part;
+use klamm_network::connection::Address;
 use klamm_node::{Node, Standing};
 
 /// The listeners by name, each with all its addresses.
@@ -22,8 +23,19 @@ pub(super) fn listening(node: &Node) -> Vec<(&str, String)> {
     .collect()
 }
 
-pub(super) fn greet(node: &Node, standing: Option<Standing>, access: Option<Access>) {
-    say_in_background(greeting(node, standing, access));
+pub(super) fn greet(
+    node: &Node,
+    standing: Option<Standing>,
+    access: Option<Access>,
+    is_in_image: bool,
+) {
+    let mut text = place(node, standing);
+    if is_in_image {
+        text += &ways_into_container(node, access);
+    } else if let Some(address) = own_address(node) {
+        text += &ways_in(node, address, access);
+    }
+    say_in_background(text);
 }
 
 /// Prints one line for a program: the value for `bootstrap.servers`.
@@ -38,7 +50,7 @@ fn say_in_background(text: String) {
     let _ = std::thread::Builder::new().spawn(move || say(&text));
 }
 
-fn greeting(node: &Node, standing: Option<Standing>, access: Option<Access>) -> String {
+fn place(node: &Node, standing: Option<Standing>) -> String {
     let dirs: Vec<String> = node
         .data_dirs()
         .iter()
@@ -58,10 +70,36 @@ fn greeting(node: &Node, standing: Option<Standing>, access: Option<Access>) -> 
     if let Some(address) = node.http() {
         text += &format!("Metrics and health: http://{address}/\n");
     }
-    let Some(address) = own_address(node) else {
-        return text;
-    };
-    text += &http_addresses(node, address);
+    text
+}
+
+/// The node does not know which of its ports are published, so it names all listeners.
+fn ways_into_container(node: &Node, access: Option<Access>) -> String {
+    let advertised = node.broker().config().network.advertised_listeners();
+    let mut text = String::new();
+    for bound in node
+        .listening()
+        .chunk_by(|(one, _), (other, _)| one == other)
+    {
+        let (name, address) = &bound[0];
+        let own = advertised.iter().find(|it| it.name == *name);
+        let host = match own.map(|it| &it.host) {
+            Some(AdvertisedHost::Named(host)) => host,
+            Some(AdvertisedHost::AsReached) | None => "HOST",
+        };
+        let port = own.and_then(|it| it.port).unwrap_or(address.port());
+        let address = Address::new(host, port);
+        text += &format!("Clients of {name} connect with bootstrap.servers={address}\n");
+    }
+    if node.broker().config().http.has_console {
+        text += "A browser finds the console at the same address. ";
+    }
+    text += &access.map(|access| access.text).unwrap_or_default();
+    text + "To try it:\n  docker exec CONTAINER klamm topic create greetings\n"
+}
+
+fn ways_in(node: &Node, address: SocketAddr, access: Option<Access>) -> String {
+    let mut text = http_addresses(node, address);
     let program = std::env::args().next().unwrap_or_else(|| "klamm".into());
     let (options, access) = match access {
         Some(access) => (format!(" {}", access.options), access.text),

@@ -5,6 +5,7 @@ mod copy;
 mod first_users;
 mod greeting;
 mod join;
+mod mounts;
 mod secure;
 mod signals;
 mod temporary;
@@ -44,6 +45,7 @@ use klamm_base::metadata::MetadataRecord;
 use klamm_base::supervisor;
 use klamm_base::tasks::workers;
 use klamm_base::visible::escaped;
+use klamm_broker::cluster_view::first_topics::FirstTopic;
 use klamm_node::{Failure, Launch, Machine, Node, StartError, last_start};
 
 /// Longest time for a starting node to close its logs after a signal. Docker waits 10 s.
@@ -52,6 +54,7 @@ const GIVING_UP: Duration = Duration::from_secs(8);
 const EXAMPLES: &str = "Examples:
   klamm serve                                     # on localhost:9092, data in ./klamm-data
   klamm serve --listen 0.0.0.0:9092 --data /var/lib/klamm
+  klamm serve --topic orders:3 --topic payments   # creates missing topics
   klamm serve --secure                            # with TLS, passwords and access control
   klamm serve --temporary --listen 127.0.0.1:0    # for one test; prints its address
   klamm serve --temporary --from-bucket s3://bucket/klamm --at '2h ago'
@@ -77,6 +80,14 @@ pub struct ServeArgs {
     /// Data directory. Sets `log.dirs`
     #[arg(long, value_name = "DIR")]
     data: Option<String>,
+    /// Create this topic if it is missing, before the node is ready; can be repeated. An existing topic is not
+    /// changed. After the replicas, a cleanup policy can follow, as in users:3:1:compact
+    #[arg(
+        long,
+        value_name = "NAME[:PARTITIONS[:REPLICAS]]",
+        conflicts_with = "from_bucket"
+    )]
+    topic: Vec<FirstTopic>,
     /// Join the cluster of another node, if the data directory is empty. Sets
     /// `controller.quorum.bootstrap.servers`. Other users of the machine can see a secret here;
     /// prefer --secret-file or the variable KLAMM_CLUSTER_SECRET
@@ -159,7 +170,7 @@ pub fn run(mut args: ServeArgs) -> ExitCode {
         Ok(configuration) => configuration,
         Err(problem) => return wrong(problem),
     };
-    let warnings = configuration.variables.warnings();
+    let warnings = configuration.warnings.clone();
     if args.check {
         for warning in warnings {
             note(format!("warning: {}", escaped(&warning)));
@@ -257,6 +268,10 @@ async fn serve(
         variables,
         is_temporary,
         is_copy,
+        is_in_image,
+        topics,
+        unused_mounts,
+        ..
     }: Configuration,
     logging: Arc<Logging>,
     password: Option<String>,
@@ -278,7 +293,7 @@ async fn serve(
         Ok(secured) => secured,
         Err(error) => return failed(&error),
     };
-    if Protection::of(&settings).is_secured() {
+    if Protection::of(&settings).is_secured() || private::is_shared(config.node.data_dirs()) {
         private::keep_from_others(config.node.data_dirs());
     }
     if let Err(error) = variables.mark_directory() {
@@ -288,7 +303,10 @@ async fn serve(
     if let Some(secured) = &secured {
         first_records.splice(..0, secured.first_records());
     }
+    // Scripts read the files for clients and use the topics as soon as the node is ready.
+    let needs_preparing = secured.is_some() || !topics.is_empty();
     let launch = Launch {
+        first_topics: topics,
         logging: Some(logging),
         first_records,
         is_temporary_copy: is_copy,
@@ -302,8 +320,7 @@ async fn serve(
     };
     let (give_up, has_chosen_secret) = (launch.give_up.clone(), launch.has_chosen_secret);
     let is_preparing = launch.is_preparing.clone();
-    // Scripts read the files for clients as soon as the node is ready, so those must exist first.
-    is_preparing.store(secured.is_some(), Ordering::Release);
+    is_preparing.store(needs_preparing, Ordering::Release);
     let mut has_returned = false;
     let mut started = start(Node::launch(launch), signals, &give_up).await;
     loop {
@@ -324,7 +341,24 @@ async fn serve(
             let image = node.broker().metadata.image();
             Some(secured.access(&server, own, has_returned, image.access()))
         });
-        is_preparing.store(false, Ordering::Release);
+        let concerns = unused_mounts
+            .iter()
+            .map(|it| (it.problem.clone(), it.clone()));
+        node.broker().concerns().replace(mounts::KIND, concerns);
+        let creating = tokio::select! {
+            problems = node.create_first_topics() => Ok(problems),
+            signal = signals.next() => Err(signal),
+        };
+        match creating {
+            Err(signal) => return stop(node, signal, signals).await,
+            // Nobody looks at the status of a broker for one test.
+            Ok(problems) if is_temporary && !problems.is_empty() => {
+                let code = failed(&problems.join(" "));
+                node.stop().await;
+                return code;
+            }
+            Ok(_) => is_preparing.store(false, Ordering::Release),
+        }
         if let Some((secured, own)) = secured
             .as_ref()
             .filter(|_| is_copy)
@@ -335,16 +369,11 @@ async fn serve(
         if is_temporary {
             greeting::say_address(&node);
         } else {
-            greet(&node, node.standing().await, access);
+            greet(&node, node.standing().await, access, is_in_image);
         }
         supervisor::ready(&status(&node));
         let failure = tokio::select! {
-            signal = signals.next() => {
-                info!(signal, "stopping");
-                supervisor::stopping();
-                node.stop_or_cut_off(signals.repeated()).await;
-                return ExitCode::SUCCESS;
-            }
+            signal = signals.next() => return stop(node, signal, signals).await,
             failure = node.failed() => failure,
         };
         if !matches!(failure, Failure::Recalled) {
@@ -356,6 +385,13 @@ async fn serve(
         has_returned = true;
         started = start(node.rejoin(), signals, &give_up).await;
     }
+}
+
+async fn stop(node: Node, signal: &str, signals: Signals) -> ExitCode {
+    info!(signal, "stopping");
+    supervisor::stopping();
+    node.stop_or_cut_off(signals.repeated()).await;
+    ExitCode::SUCCESS
 }
 
 /// Waits for the start of a node, which may wait for other nodes for any time. A signal ends it.

@@ -14,7 +14,9 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use crate::startup::given::Given;
+use crate::startup::image;
 use klamm_base::config::BrokerConfig;
+use klamm_base::config::load::is_unknown_variable;
 // A file in each data directory, with a random id.
 use klamm_controller::quorum::recovery::founding::TEMPORARY as MARKER;
 
@@ -52,6 +54,17 @@ pub(super) fn new_path() -> Result<String, String> {
             parent.display()
         )
     })
+}
+
+/// Removes the variables of a test suite, and the data directory of the image. Returns the warnings.
+pub(super) fn forget_foreign(environment: &mut Vec<(String, String)>) -> Vec<String> {
+    if image::is_in(environment) {
+        image::forget(environment, image::DATA);
+    }
+    let unknown = environment.extract_if(.., |(name, _)| is_unknown_variable(name));
+    unknown
+        .map(|(name, _)| format!("ignoring {name}: klamm has no such config"))
+        .collect()
 }
 
 /// Refuses configs with which a temporary broker could harm a real cluster.

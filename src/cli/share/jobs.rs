@@ -1,6 +1,7 @@
 //! `klamm share pending` and `klamm share skip`: an operator handles single jobs.
 
 use clap::Args;
+use serde_json::json;
 
 use crate::connect::meant_partitions;
 use crate::error::{CliError, Result};
@@ -13,6 +14,8 @@ use klamm_client::Client;
 use klamm_client::jobs::{PendingJob, PendingJobs, SkippedJob};
 use klamm_client::times;
 use klamm_client::words::plural;
+
+const MOST_LISTED: u16 = 10_000;
 
 #[derive(Args)]
 #[command(
@@ -32,7 +35,7 @@ pub struct Pending {
     #[arg(long, short, value_name = "TOPIC[:PARTITIONS]")]
     topic: Vec<TopicPartitions>,
     /// List at most this many scheduled jobs, and as many others
-    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=i64::from(MOST_LISTED)))]
     limit: u16,
 }
 
@@ -55,6 +58,9 @@ pub struct Skip {
     /// Offset of the job, as 'klamm share pending' shows it
     #[arg(value_name = "OFFSET")]
     offset: Offset,
+    /// Show the job; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 async fn require_share_group(client: &Client, group: &str) -> Result {
@@ -156,8 +162,32 @@ impl Skip {
             )));
         };
         require_share_group(client, &self.group).await?;
+        if self.dry_run {
+            return self.preview(client, partition, format).await;
+        }
         let skipped = client.skip_job(&self.group, partition, self.offset).await?;
         format.print(&skipped, || text(&skipped))
+    }
+
+    async fn preview(&self, client: &Client, partition: &TopicPartition, format: Format) -> Result {
+        let is_wanted = |it: &TopicPartition| it == partition;
+        let mut pending = client
+            .pending_jobs(&self.group, is_wanted, MOST_LISTED)
+            .await?;
+        pending.unfinished.retain(|job| job.offset == self.offset);
+        pending.scheduled.retain(|job| job.offset == self.offset);
+        let job = pending.unfinished.first().or(pending.scheduled.first());
+        let place = format!(
+            "offset {} of {}:{}",
+            self.offset, partition.topic, partition.partition
+        );
+        pending.gaps.iter().for_each(note);
+        format.print(&json!({ "skipped": false, "job": job }), || match job {
+            Some(_) => format!("Would skip the job at {place}.\n{}", table(&pending)),
+            None => format!(
+                "Would skip the job at {place}, unless it is finished or the group has not reached it. 'klamm share pending' does not list it.\n"
+            ),
+        })
     }
 }
 

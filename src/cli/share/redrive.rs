@@ -39,6 +39,10 @@ pub struct Redrive {
     #[arg(long, value_name = "TOPIC")]
     from: Option<String>,
 
+    /// Only count the records; this is the default
+    #[arg(long, conflicts_with = "execute")]
+    dry_run: bool,
+
     /// Send the records
     #[arg(long)]
     execute: bool,

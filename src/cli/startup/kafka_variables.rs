@@ -4,15 +4,19 @@
 //! - a data directory that was created without them keeps its configuration, unless the user chooses
 //! - the node does not start if it is more open than the variables ask for, unless the user has turned
 //!   them off
+//! - an upgrade opens nothing: a directory in which klamm has denied clients without an ACL keeps doing so
 
 use std::fs;
 use std::path::PathBuf;
 
 use super::given::Given;
-use crate::config_import::variables::{self, Translation};
-use klamm_base::config::protection::Protection;
+use super::{image, unwritable_data};
+use crate::config_import::variables::{self, ALLOW_EVERYONE, Translation};
+use klamm_base::config::load::variable_of;
+use klamm_base::config::protection::{DOWNGRADE, Protection};
 use klamm_base::config::{BrokerConfig, Inputs, Settings};
 use klamm_base::replace_file::replace_file;
+use klamm_broker::cluster_view::first_topics::FirstTopic;
 use klamm_network::peer::kept_secret::KeptSecret;
 use klamm_network::peer::secret::Secrets;
 use klamm_node::METADATA_DIR;
@@ -22,14 +26,15 @@ pub const SWITCH: &str = "KLAMM_KAFKA_VARIABLES";
 
 /// A file in the first data directory of a node that has applied the variables.
 const MARKER: &str = ".klamm-kafka-variables";
-
-/// The default of the container image. It is no choice of the user, so Kafka's listeners replace it.
-const IMAGE_LISTENERS: (&str, &str) = ("KLAMM_LISTENERS", "PLAINTEXT://0.0.0.0:9092");
+/// Its text, if the directory was created with them by release 0.6 or later. Otherwise it is empty.
+const FOLLOWS_ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found applies\n";
 
 pub struct KafkaVariables {
     translation: Translation,
     /// The first data directory.
     data: PathBuf,
+    /// Whether no node has used that directory.
+    is_new: bool,
     /// Whether the security that the variables ask for is binding.
     is_binding: bool,
     /// `None` if the variables are applied.
@@ -40,13 +45,17 @@ impl KafkaVariables {
     /// Adds the values of the variables to the inputs, if they apply. `choice` is the value of [`SWITCH`].
     pub fn add_to(inputs: &mut Inputs, choice: Option<bool>) -> Result<Self, String> {
         let mut chosen = inputs.clone();
-        let environment = &mut chosen.environment;
-        environment.retain(|(name, value)| (name.as_str(), value.as_str()) != IMAGE_LISTENERS);
-        let is_in_image = environment.len() < inputs.environment.len();
+        let is_in_image = image::has(&inputs.environment, image::LISTENERS);
+        image::forget(&mut chosen.environment, image::LISTENERS);
         let given = Given::of(&chosen);
-        let translation = variables::translate(&chosen.environment, &|key| given.has(key));
+        let mut translation = variables::translate(&chosen.environment, &|key| given.has(key));
         let data = given.data_dir().unwrap_or_default();
         let is_marked = data.join(MARKER).exists();
+        let is_new = !data.join(meta_properties::FILE_NAME).exists();
+        let marker = fs::read(data.join(MARKER)).unwrap_or_default();
+        if !is_new && marker != FOLLOWS_ALLOW_EVERYONE.as_bytes() {
+            keep_denying(&mut translation);
+        }
         let is_meant = is_in_image || translation.describes_broker;
         let why_not_applied = match choice {
             Some(true) => None,
@@ -54,9 +63,7 @@ impl KafkaVariables {
             None if is_marked => None,
             None if !is_meant => Some("they may be meant for another program"),
             None if inputs.file.is_some() => Some("this node has a configuration file"),
-            None if data.join(meta_properties::FILE_NAME).exists() => {
-                Some("the data directory was created without them")
-            }
+            None if !is_new => Some("the data directory was created without them"),
             None => None,
         };
         if why_not_applied.is_none() {
@@ -74,6 +81,7 @@ impl KafkaVariables {
         Ok(Self {
             translation,
             data,
+            is_new,
             is_binding,
             why_not_applied,
         })
@@ -131,18 +139,43 @@ impl KafkaVariables {
         }
     }
 
+    /// The topics of `KAFKA_CREATE_TOPICS`.
+    pub fn topics(&self) -> &[FirstTopic] {
+        match self.why_not_applied {
+            None => &self.translation.topics,
+            Some(_) => &[],
+        }
+    }
+
     /// Marks the data directory, so that later starts apply the variables, too.
     pub fn mark_directory(&self) -> Result<(), String> {
         let path = self.data.join(MARKER);
-        if self.why_not_applied.is_some() || self.translation.values.is_empty() || path.exists() {
+        let has_effect = !self.translation.values.is_empty() || !self.translation.topics.is_empty();
+        if self.why_not_applied.is_some() || !has_effect || (path.exists() && !self.is_new) {
             return Ok(());
         }
-        let written = fs::create_dir_all(&self.data).and_then(|()| replace_file(&path, "", 0o644));
-        written.map_err(|error| {
-            format!(
-                "cannot write {}: {error}\n = help: choose another data directory with --data DIR",
-                path.display()
-            )
-        })
+        let text = if self.is_new {
+            FOLLOWS_ALLOW_EVERYONE
+        } else {
+            ""
+        };
+        let written =
+            fs::create_dir_all(&self.data).and_then(|()| replace_file(&path, text, 0o640));
+        written.map_err(|error| unwritable_data(&self.data, &error))
     }
+}
+
+/// Release 0.5 has replaced `true` by `false`, and clients may rely on that since.
+fn keep_denying(translation: &mut Translation) {
+    let mut values = translation.values.iter_mut();
+    let Some(allowing) = values.find(|it| it.key == ALLOW_EVERYONE && it.value == "true") else {
+        return;
+    };
+    allowing.value = "false".into();
+    translation.notes.push(format!(
+        "ignoring {}: this data directory was created without it, or by release 0.5, which denied clients without an ACL. To let them in, set {}=true, and {}=true for one start",
+        allowing.variable,
+        variable_of(ALLOW_EVERYONE),
+        variable_of(DOWNGRADE)
+    ));
 }

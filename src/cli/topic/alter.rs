@@ -22,10 +22,10 @@ pub struct Alter {
     #[arg(value_name = "TOPIC")]
     topic: String,
     /// Set a config; sizes and durations can have units
-    #[arg(long, short, value_name = "KEY=VALUE", value_parser = topic_setting, required_unless_present_any = ["delete_config", "partitions"])]
+    #[arg(long, short, alias = "add-config", value_name = "KEY=VALUE", value_parser = topic_setting, required_unless_present_any = ["delete_config", "partitions"])]
     config: Vec<Setting>,
     /// Reset a config to the broker's default
-    #[arg(long, value_name = "KEY", value_delimiter = ',')]
+    #[arg(long, short, value_name = "KEY", value_delimiter = ',')]
     delete_config: Vec<String>,
     /// New total number of partitions; it can only increase
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]

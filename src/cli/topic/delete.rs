@@ -11,7 +11,9 @@ use crate::output::Format;
 use klamm_base::ErrorCode;
 use klamm_base::own_topics::is_own;
 use klamm_client::Client;
+use klamm_client::cluster::Topics;
 use klamm_client::name::NameOrPattern;
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(
@@ -20,7 +22,7 @@ use klamm_client::name::NameOrPattern;
 Examples:
   klamm topic delete orders
   klamm topic delete orders payments --if-exists
-  klamm topic delete 'test-*'
+  klamm topic delete 'test-*' --dry-run
   klamm topic delete 'test-*' --yes"
 )]
 pub struct Delete {
@@ -36,11 +38,16 @@ pub struct Delete {
     /// Also delete internal topics, with all schemas, the offsets of all groups or the state of all transactions
     #[arg(long)]
     force: bool,
+    /// Show what would be deleted; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Serialize)]
 struct Deleted {
+    /// False if the topic does not exist, and for a dry run.
     deleted: bool,
+    existed: bool,
 }
 
 impl Delete {
@@ -67,23 +74,31 @@ impl Delete {
         }
         let names: Vec<&str> = topics.iter().map(String::as_str).collect();
         let has_pattern = self.topics.iter().any(NameOrPattern::is_pattern);
-        confirm_loss(
-            &client.loss_of_topics(&names).await,
-            self.yes || has_pattern,
-        )
-        .await?;
-        confirm_deletion("topic", &topics, self.yes || !has_pattern).await?;
+        let yes = self.yes || self.dry_run;
+        confirm_loss(&client.loss_of_topics(&names).await, yes || has_pattern).await?;
+        confirm_deletion("topic", &topics, yes || !has_pattern).await?;
         let own = super::own_topics(self.force);
-        let results = client.delete_topics(&names, own).await?;
+        let results = if self.dry_run {
+            client.check_deletion_of_topics(&names, own).await?;
+            look_up(client, &names).await?
+        } else {
+            client.delete_topics(&names, own).await?
+        };
         let outcomes = topics.iter().zip(results).map(|(name, result)| {
             let result = match result {
                 Err(error)
                     if self.if_exists
                         && error.code() == Some(ErrorCode::UnknownTopicOrPartition) =>
                 {
-                    Ok(Deleted { deleted: false })
+                    Ok(Deleted {
+                        deleted: false,
+                        existed: false,
+                    })
                 }
-                other => other.map(|()| Deleted { deleted: true }),
+                other => other.map(|()| Deleted {
+                    deleted: !self.dry_run,
+                    existed: true,
+                }),
             };
             let name = name.clone();
             Outcome { name, result }
@@ -92,6 +107,7 @@ impl Delete {
         let concluded = conclude(format, "topics", outcomes, |name, done| {
             match done.deleted {
                 true => format!("Deleted topic {name}."),
+                false if done.existed => format!("Would delete topic {name}."),
                 false => format!("Topic {name} does not exist."),
             }
         });
@@ -104,4 +120,17 @@ impl Delete {
             other => other,
         }
     }
+}
+
+/// Whether each topic exists. Kafka has no request that only validates a deletion.
+async fn look_up(client: &Client, names: &[&str]) -> Result<Vec<Result<(), ClientError>>> {
+    let topics = client.metadata(Topics::Named(names), false).await?.topics;
+    let results = names.iter().map(|name| {
+        let unknown = Some(ErrorCode::UnknownTopicOrPartition);
+        match topics.get(*name).map_or(unknown, |topic| topic.error) {
+            None | Some(ErrorCode::LeaderNotAvailable) => Ok(()),
+            Some(code) => Err(ClientError::refused(format!("topic {name}"), code)),
+        }
+    });
+    Ok(results.collect())
 }

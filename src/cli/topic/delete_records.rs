@@ -14,10 +14,13 @@ use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
 use crate::partitions::TopicPartitions;
 use crate::when;
+use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_client::Client;
+use klamm_client::bounds::bounds;
 use klamm_client::offsets::{IsolationLevel, OffsetSpec, all_found};
 use klamm_client::topics::HIGH_WATERMARK;
+use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(
@@ -26,7 +29,7 @@ use klamm_client::topics::HIGH_WATERMARK;
 Examples:
   klamm topic delete-records orders:0 --offset 1000
   klamm topic delete-records orders --all
-  klamm topic delete-records orders --before '30d ago'
+  klamm topic delete-records orders --before '30d ago' --dry-run
   klamm topic delete-records --offset-json-file offsets.json"
 )]
 pub struct DeleteRecords {
@@ -44,6 +47,9 @@ pub struct DeleteRecords {
     /// Do not ask
     #[arg(long, short)]
     yes: bool,
+    /// Show what would be deleted; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Args)]
@@ -88,25 +94,42 @@ struct Deleted {
     partition: i32,
     /// The new first offset.
     low_watermark: Offset,
+    /// False for a dry run.
+    deleted: bool,
 }
 
 impl DeleteRecords {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let wanted = self.wanted(client).await?;
-        confirm_loss(&client.loss_of_records(&wanted).await, self.yes).await?;
+        confirm_loss(
+            &client.loss_of_records(&wanted).await,
+            self.yes || self.dry_run,
+        )
+        .await?;
         let own = super::own_topics(self.force);
-        let answers = client.delete_records(wanted, own).await?;
+        let answers = if self.dry_run {
+            client.check_deletion_of_records(&wanted, own).await?;
+            first_offsets_after(client, wanted).await?
+        } else {
+            client.delete_records(wanted, own).await?
+        };
         let outcomes = answers.into_iter().map(|(partition, answer)| Outcome {
             name: partition.to_string(),
             result: answer.map(|low_watermark| Deleted {
                 topic: partition.topic.to_string(),
                 partition: partition.partition,
                 low_watermark,
+                deleted: !self.dry_run,
             }),
         });
         conclude(format, "partitions", outcomes.collect(), |name, deleted| {
+            let verb = if self.dry_run {
+                "would begin"
+            } else {
+                "begins"
+            };
             format!(
-                "Partition {name} begins at offset {}.",
+                "Partition {name} {verb} at offset {}.",
                 deleted.low_watermark
             )
         })
@@ -152,6 +175,28 @@ impl DeleteRecords {
             })
             .collect())
     }
+}
+
+/// The first offset that each partition would have.
+async fn first_offsets_after(
+    client: &Client,
+    wanted: Vec<(TopicPartition, Offset)>,
+) -> Result<BTreeMap<TopicPartition, Result<Offset, ClientError>>> {
+    let partitions = Vec::from_iter(wanted.iter().map(|(partition, _)| partition.clone()));
+    let logs = bounds(client, &partitions, IsolationLevel::ReadUncommitted).await?;
+    let mut answers = BTreeMap::new();
+    for (partition, offset) in wanted {
+        let first = match logs.get(&partition) {
+            Some(log) if offset == HIGH_WATERMARK => Ok(log.latest),
+            Some(log) if (0..=log.latest).contains(&offset) => Ok(offset.max(log.earliest)),
+            _ => Err(ClientError::refused(
+                format!("partition {partition}"),
+                ErrorCode::OffsetOutOfRange,
+            )),
+        };
+        answers.insert(partition, first);
+    }
+    Ok(answers)
 }
 
 fn offsets_of(text: &str) -> Result<Vec<(TopicPartition, Offset)>, String> {

@@ -4,10 +4,11 @@ use clap::Args;
 use serde::Serialize;
 
 use super::on_disk::on_disk;
-use crate::error::Result;
+use crate::error::{CliError, Result};
 use crate::output::{Format, Table, lines, note, or_dash};
 use klamm_base::ids::TopicPartition;
 use klamm_base::metadata::uuid64;
+use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_client::bounds::known_bounds;
 use klamm_client::cluster::Topics;
@@ -48,7 +49,7 @@ struct Row {
     under_replicated: usize,
     /// Partitions without a leader.
     leaderless: usize,
-    /// End offset minus first offset; null if a partition has no leader.
+    /// End offset minus first offset; null if the leader of a partition is missing or unreachable.
     records: Option<i64>,
     /// Size of the leaders' logs; null if one of them is unknown.
     bytes: Option<i64>,
@@ -125,17 +126,33 @@ impl List {
     }
 }
 
-/// Adds record counts and sizes, without waiting for partitions that have no leader.
+/// Adds record counts and sizes, without waiting for partitions whose leader is missing or unreachable.
 async fn add_contents(client: &Client, topics: &[&Topic], rows: &mut [Row]) -> Result {
     let partitions = topics.iter().flat_map(|topic| {
         let numbers = topic.partitions.iter().map(|p| p.partition);
         numbers.map(|partition| TopicPartition::new(topic.name.as_str(), partition))
     });
-    let (bounds, on_disk) = tokio::join!(
+    let leaders = topics.iter().flat_map(|topic| &topic.partitions);
+    let mut leaders = Vec::from_iter(leaders.filter_map(|p| p.leader));
+    leaders.sort_unstable();
+    leaders.dedup();
+    let (bounds, on_disk, unreachable) = tokio::join!(
         known_bounds(client, partitions),
-        on_disk(client, topics.iter().copied())
+        on_disk(client, topics.iter().copied()),
+        client.unreachable(&leaders)
     );
     let bounds = bounds?;
+    for (_, error) in unreachable {
+        let error = CliError::from(error);
+        let tip = error
+            .tip()
+            .map(|tip| format!("; {tip}"))
+            .unwrap_or_default();
+        note(format!(
+            "warning: some numbers are missing: {}{tip}",
+            escaped(&error.to_string())
+        ));
+    }
     for (topic, row) in topics.iter().zip(rows) {
         let each = || topic.partitions.iter().map(|p| p.partition);
         row.records = each()

@@ -29,6 +29,12 @@ pub async fn on_disk(
             }
         }
     }
+    for (leader, _) in client
+        .unreachable(&Vec::from_iter(asked.keys().copied()))
+        .await
+    {
+        asked.remove(&leader);
+    }
     let ask = asked.into_iter().map(async |(leader, topics)| {
         let topics = topics.into_iter().map(|(name, partitions)| {
             DescribableLogDirTopic::default()

@@ -48,7 +48,7 @@ pub struct Replicate {
     #[arg(long)]
     no_wait: bool,
     /// Show the new replicas, their bytes and their time; change nothing
-    #[arg(long, visible_alias = "plan")]
+    #[arg(long, alias = "plan")]
     dry_run: bool,
 }
 

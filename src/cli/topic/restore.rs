@@ -56,13 +56,13 @@ pub struct Restore {
     #[arg(long)]
     replace: bool,
     /// Number of replicas [default: that in the backup, at most one for each node]
-    #[arg(long, short, visible_alias = "replication-factor", value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
-    replicas: Option<i16>,
+    #[arg(long, short, alias = "replicas", value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
     /// Leave out the records of missing or damaged objects
     #[arg(long)]
     accept_missing: bool,
     /// Replace a config of the backup; sizes and times can have units
-    #[arg(long, short, value_name = "KEY=VALUE", value_parser = topic_setting)]
+    #[arg(long, short, alias = "add-config", value_name = "KEY=VALUE", value_parser = topic_setting)]
     config: Vec<Setting>,
     /// Show what would be restored; create nothing
     #[arg(long)]
@@ -85,7 +85,7 @@ impl Restore {
             is_latest: self.latest,
             replaces: self.replace,
             accepts_missing: self.accept_missing,
-            replicas: self.replicas.unwrap_or(0),
+            replicas: self.replication_factor.unwrap_or(0),
         };
         let begun = begin(client, &request).await?;
         let mut report = Report::of(&request, &begun);

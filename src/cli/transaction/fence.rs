@@ -23,12 +23,15 @@ pub struct Fence {
     /// Transactional ids of the producers to fence
     #[arg(required = true, value_name = "ID")]
     ids: Vec<String>,
+    /// Check that the ids exist; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Serialize)]
 struct Fenced {
     producer_id: ProducerId,
-    /// The new epoch, which fences earlier ones.
+    /// The new epoch, which fences earlier ones. For a dry run, the current one.
     producer_epoch: ProducerEpoch,
 }
 
@@ -38,11 +41,16 @@ impl Fence {
         for id in &self.ids {
             outcomes.push(Outcome {
                 name: id.clone(),
-                result: fence(client, id).await,
+                result: fence(client, id, self.dry_run).await,
             });
         }
         let concluded = conclude(format, "transactional ids", outcomes, |id, _| {
-            format!("Fenced the producer of {id}.")
+            let verb = if self.dry_run {
+                "Would fence"
+            } else {
+                "Fenced"
+            };
+            format!("{verb} the producer of {id}.")
         });
         match concluded {
             Err(CliError::Client(error)) if self.ids.len() == 1 => {
@@ -54,9 +62,13 @@ impl Fence {
 }
 
 /// Unknown ids are rejected, because fencing one would create it.
-async fn fence(client: &Client, id: &str) -> Result<Fenced, ClientError> {
-    client.describe_transaction(id).await?;
-    let (producer_id, producer_epoch) = client.fence_producer(id).await?;
+async fn fence(client: &Client, id: &str, dry_run: bool) -> Result<Fenced, ClientError> {
+    let current = client.describe_transaction(id).await?;
+    let (producer_id, producer_epoch) = if dry_run {
+        (current.producer_id, current.producer_epoch)
+    } else {
+        client.fence_producer(id).await?
+    };
     Ok(Fenced {
         producer_id,
         producer_epoch,

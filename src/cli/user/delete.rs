@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::acl::confirm::{Change, confirm};
+use crate::acl::confirm::{Change, confirm, preview};
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::{Format, note};
@@ -25,10 +25,14 @@ pub struct Delete {
     /// Delete without asking, even the last administrator
     #[arg(long, short)]
     yes: bool,
+    /// Show what would be deleted; change nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Serialize)]
 struct Deleted {
+    /// False for a dry run.
     deleted: bool,
 }
 
@@ -41,23 +45,36 @@ impl Delete {
                 "'klamm user list' shows all users",
             ));
         }
-        if !self.yes {
-            let change = Change {
-                deleted_users: &self.names,
-                ..Change::default()
-            };
+        let change = Change {
+            deleted_users: &self.names,
+            ..Change::default()
+        };
+        if self.dry_run {
+            preview(client, change).await?;
+        } else if !self.yes {
             confirm(client, change).await?;
         }
         let mut outcomes = Vec::new();
         for (name, mechanisms) in known {
-            let deleted = credentials::delete(client, &name, &mechanisms).await;
+            let deleted = if self.dry_run {
+                Ok(())
+            } else {
+                credentials::delete(client, &name, &mechanisms).await
+            };
             outcomes.push(Outcome {
-                result: deleted.map(|()| Deleted { deleted: true }),
+                result: deleted.map(|()| Deleted {
+                    deleted: !self.dry_run,
+                }),
                 name,
             });
         }
         conclude(format, "users", outcomes, |name, _| {
-            format!("Deleted user {name}.")
+            let verb = if self.dry_run {
+                "Would delete"
+            } else {
+                "Deleted"
+            };
+            format!("{verb} user {name}.")
         })?;
         if !format.is_json() {
             note("Their rules remain; 'klamm acl remove NAME' removes them.");

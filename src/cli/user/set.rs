@@ -7,7 +7,7 @@ use super::password::NewPassword;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
 use klamm_base::metadata::access::principals::user_as_typed;
-use klamm_base::words::quoted;
+use klamm_base::words::{argument, quoted};
 use klamm_client::Client;
 use klamm_client::credentials::{set_password, users};
 
@@ -67,8 +67,8 @@ impl Create {
             return Err(CliError::failed_with_tip(
                 format!("user {} exists", self.name),
                 format!(
-                    "'klamm user set-password {}' changes the password",
-                    self.name
+                    "`klamm user set-password {}` changes the password",
+                    argument(&self.name, "NAME")
                 ),
             ));
         }
@@ -90,13 +90,21 @@ impl SetPassword {
             return Err(CliError::failed_with_tip(
                 format!("user {} does not exist", self.name),
                 format!(
-                    "'klamm user list' shows all users; 'klamm user create {}' creates the user",
-                    self.name
+                    "`klamm user list` shows all users; `klamm user create {}` creates the user",
+                    argument(&self.name, "NAME")
                 ),
             ));
         }
         let done = "Changed the password of user";
-        set(client, format, self.name, &self.password, done).await
+        let login = client.options().credentials.as_ref();
+        let is_own = login.and_then(|it| it.user()) == Some(&*self.name);
+        set(client, format, self.name, &self.password, done).await?;
+        if is_own {
+            note(
+                "warning: this command has logged in with the old password. Put the new one into its profile or password file, or the next command cannot log in.",
+            );
+        }
+        Ok(())
     }
 }
 

@@ -93,8 +93,9 @@ impl AuditReader {
             }
             let fetched = match self.consumer.poll().await? {
                 Polled::Records(fetched) => fetched,
-                Polled::OutOfRange { .. } => {
-                    let message = "the oldest records expired while they were read; try again";
+                Polled::OutOfRange { .. } | Polled::Truncated { .. } => {
+                    let message =
+                        "records expired or were truncated while they were read; try again";
                     return Err(ClientError::refused_with(
                         AUDIT,
                         ErrorCode::OffsetOutOfRange,

@@ -14,7 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::aborted::{AbortedTransactions, TransactionStep};
 use crate::cluster::{Client, topic_name};
 use crate::offsets::IsolationLevel;
-use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, Offset, TopicId, TopicPartition};
+use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::legacy;
 use klamm_protocol::record::owned::{self, Record};
@@ -63,6 +63,25 @@ pub struct Fetched {
     pub high_watermark: Offset,
     /// The transactional batches and markers up to `position`, unless only committed records are read.
     pub transactions: Vec<TransactionStep>,
+    pub epochs: Epochs,
+}
+
+/// The leader epochs of fetched batches, each with the offset at which it begins.
+#[derive(Debug, Default)]
+pub struct Epochs(Vec<(Offset, LeaderEpoch)>);
+
+impl Epochs {
+    fn add(&mut self, offset: Offset, epoch: LeaderEpoch) {
+        if self.0.last().is_none_or(|(_, last)| *last != epoch) {
+            self.0.push((offset, epoch));
+        }
+    }
+
+    /// The epoch of the last batch before an offset, if that batch was fetched.
+    pub fn before(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let last = self.0.iter().rfind(|(begin, _)| *begin < offset);
+        last.map(|(_, epoch)| *epoch)
+    }
 }
 
 pub(crate) async fn fetch(
@@ -206,9 +225,10 @@ pub(crate) fn read(
         reason,
     };
     let (mut records, mut transactions) = (Vec::new(), Vec::new());
-    let mut next = position;
+    let (mut next, mut epochs) = (position, Epochs::default());
     for batch in owned::decode(&bytes, options.batch_max_bytes) {
         let taken = batch.map_err(|error| error.to_string()).and_then(|batch| {
+            epochs.add(batch.header.base_offset, batch.header.leader_epoch);
             if options.isolation == IsolationLevel::ReadUncommitted {
                 transactions.extend(TransactionStep::of(&batch));
             }
@@ -237,6 +257,7 @@ pub(crate) fn read(
         position: next,
         high_watermark: data.high_watermark,
         transactions,
+        epochs,
     }))
 }
 

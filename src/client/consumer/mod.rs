@@ -4,10 +4,12 @@
 //! - each broker has at most one fetch request at a time, so memory is limited to one response per
 //!   broker
 //! - a partition's position only moves forward past returned records, except by [`Consumer::seek`]
+//!   and with [`Polled::Truncated`]
 //! - the response to a fetch from another position is dropped
 
 pub(crate) mod fetch;
 pub(crate) mod late;
+mod truncation;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -22,10 +24,11 @@ use tokio::time::{Instant, sleep_until};
 pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Fetched, memory_of};
 use self::fetch::{fetch, read};
 pub use self::late::{PATIENT_WAIT, are_records_late, is_no_records, no_records_from};
+pub use self::truncation::Position;
 use super::cluster::Client;
 use super::retry;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{BrokerId, NO_LEADER, Offset, TopicId, TopicPartition};
+use klamm_base::ids::{BrokerId, NO_LEADER, NO_LEADER_EPOCH, Offset, TopicId, TopicPartition};
 use klamm_network::connection::ClientError;
 
 /// The result of a poll for one partition.
@@ -36,6 +39,13 @@ pub enum Polled {
     OutOfRange {
         partition: TopicPartition,
         offset: Offset,
+    },
+    /// An unclean election has removed the returned records from `end` up to `offset`. Other records get
+    /// their offsets, so the consumer continues at `end`.
+    Truncated {
+        partition: TopicPartition,
+        offset: Offset,
+        end: Position,
     },
 }
 
@@ -63,7 +73,7 @@ pub struct Consumer {
 
 #[derive(Clone, Copy, Debug)]
 struct Reading {
-    position: Offset,
+    position: Position,
     /// The leader, or the replica that it has named. The next look-up returns to the leader.
     source: BrokerId,
     /// The turn in which records were last returned. Partitions that have waited longest are
@@ -72,8 +82,8 @@ struct Reading {
     out_of_range: bool,
 }
 
-impl From<Offset> for Reading {
-    fn from(position: Offset) -> Self {
+impl From<Position> for Reading {
+    fn from(position: Position) -> Self {
         Self {
             position,
             source: NO_LEADER,
@@ -85,9 +95,32 @@ impl From<Offset> for Reading {
 
 struct Answered {
     broker: BrokerId,
-    asked: BTreeMap<TopicPartition, Offset>,
+    asked: BTreeMap<TopicPartition, Position>,
     asked_at: Instant,
-    answer: Result<Vec<(TopicPartition, PartitionData)>, ClientError>,
+    answer: Result<Checked, ClientError>,
+}
+
+struct Checked {
+    rows: Vec<(TopicPartition, PartitionData)>,
+    /// The rows of these partitions do not continue what was read.
+    truncated: BTreeMap<TopicPartition, Position>,
+}
+
+impl Checked {
+    async fn of(
+        client: &Client,
+        asked: &BTreeMap<TopicPartition, Position>,
+        rows: Vec<(TopicPartition, PartitionData)>,
+    ) -> Result<Self, ClientError> {
+        let doubtful = rows.iter().filter_map(|(partition, data)| {
+            let position = asked.get(partition)?;
+            position
+                .needs_check(data)
+                .then(|| (partition.clone(), *position))
+        });
+        let truncated = client.truncations(doubtful.collect()).await?;
+        Ok(Self { rows, truncated })
+    }
 }
 
 impl Consumer {
@@ -122,10 +155,13 @@ impl Consumer {
     }
 
     /// Replaces the assigned partitions. Each is read from the given offset.
-    pub fn assign(&mut self, positions: impl IntoIterator<Item = (TopicPartition, Offset)>) {
+    pub fn assign(
+        &mut self,
+        positions: impl IntoIterator<Item = (TopicPartition, impl Into<Position>)>,
+    ) {
         self.partitions = positions
             .into_iter()
-            .map(|(partition, position)| (partition, Reading::from(position)))
+            .map(|(partition, position)| (partition, Reading::from(position.into())))
             .collect();
         self.ready.clear();
         self.refresh = Some(Instant::now());
@@ -133,7 +169,7 @@ impl Consumer {
 
     /// Adds a partition.
     pub fn add(&mut self, partition: TopicPartition, position: Offset) {
-        let reading = Reading::from(position);
+        let reading = Reading::from(Position::from(position));
         self.partitions.insert(partition, reading);
         self.refresh = Some(Instant::now());
     }
@@ -147,7 +183,7 @@ impl Consumer {
     /// Continues reading a partition at another offset.
     pub fn seek(&mut self, partition: &TopicPartition, offset: Offset) {
         if let Some(reading) = self.partitions.get_mut(partition) {
-            reading.position = offset;
+            reading.position = offset.into();
             reading.out_of_range = false;
         }
     }
@@ -283,10 +319,19 @@ impl Consumer {
             }
             let (rack, asked_at) = (self.rack.clone(), Instant::now());
             self.requests.spawn(async move {
-                let answer = fetch(&client, broker, &options, rack, &wanted, &ids).await;
+                let offsets = wanted
+                    .iter()
+                    .map(|(partition, at)| (partition.clone(), at.offset));
+                let offsets = Vec::from_iter(offsets);
+                let mut asked = BTreeMap::new();
+                asked.extend(wanted);
+                let answer = match fetch(&client, broker, &options, rack, &offsets, &ids).await {
+                    Ok(rows) => Checked::of(&client, &asked, rows).await,
+                    Err(error) => Err(error),
+                };
                 Answered {
                     broker,
-                    asked: wanted.into_iter().collect(),
+                    asked,
                     asked_at,
                     answer,
                 }
@@ -296,8 +341,8 @@ impl Consumer {
 
     fn on_answer(&mut self, answered: Answered) -> Result<(), ClientError> {
         self.busy.remove(&answered.broker);
-        let rows = match answered.answer {
-            Ok(rows) => rows,
+        let Checked { rows, truncated } = match answered.answer {
+            Ok(checked) => checked,
             Err(error) => return self.try_again_after(error),
         };
         let (mut passing, mut late, turn) = (None, None, self.turn);
@@ -310,6 +355,16 @@ impl Consumer {
             else {
                 continue;
             };
+            let offset = reading.position.offset;
+            if let Some(&end) = truncated.get(&partition) {
+                reading.position = end;
+                self.ready.push_back(Polled::Truncated {
+                    partition,
+                    offset,
+                    end,
+                });
+                continue;
+            }
             match data.error_code.err() {
                 None if data.preferred_read_replica.0 >= 0 => {
                     reading.source = data.preferred_read_replica.0;
@@ -319,10 +374,8 @@ impl Consumer {
                 None => {}
                 Some(ErrorCode::OffsetOutOfRange) => {
                     reading.out_of_range = true;
-                    self.ready.push_back(Polled::OutOfRange {
-                        partition,
-                        offset: reading.position,
-                    });
+                    self.ready
+                        .push_back(Polled::OutOfRange { partition, offset });
                     continue;
                 }
                 Some(code) => {
@@ -332,16 +385,20 @@ impl Consumer {
             }
             if self.has_end
                 && late.is_none()
-                && are_records_late(&data, reading.position, self.options.isolation)
+                && are_records_late(&data, offset, self.options.isolation)
             {
-                late = Some(late::error(&partition, reading.position, &data));
+                late = Some(late::error(&partition, offset, &data));
             }
-            if let Some(fetched) =
-                read(&partition, reading.position, data, &self.options, &mut room)?
-            {
+            if let Some(fetched) = read(&partition, offset, data, &self.options, &mut room)? {
                 self.turn += 1;
                 reading.served = self.turn;
-                reading.position = fetched.position;
+                reading.position = Position {
+                    offset: fetched.position,
+                    epoch: fetched
+                        .epochs
+                        .before(fetched.position)
+                        .unwrap_or(NO_LEADER_EPOCH),
+                };
                 self.ready.push_back(Polled::Records(fetched));
             }
         }
@@ -367,7 +424,7 @@ impl Polled {
     pub fn partition(&self) -> &TopicPartition {
         match self {
             Polled::Records(fetched) => &fetched.partition,
-            Polled::OutOfRange { partition, .. } => partition,
+            Polled::OutOfRange { partition, .. } | Polled::Truncated { partition, .. } => partition,
         }
     }
 }

@@ -30,6 +30,9 @@ pub fn copied(
             let fetched = match consumer.poll().await? {
                 Polled::Records(fetched) => fetched,
                 Polled::OutOfRange { partition, .. } => return Err(CopyError::Deleted(partition)),
+                Polled::Truncated { partition, end, .. } => {
+                    return Err(CopyError::Truncated(partition, end.offset));
+                }
             };
             let (_, end) = ranges[&fetched.partition];
             let copied = all.entry(fetched.partition.partition).or_default();
@@ -61,6 +64,9 @@ pub(super) async fn after_deleted(
         let fetched = match consumer.poll().await? {
             Polled::Records(fetched) => fetched,
             Polled::OutOfRange { partition, .. } => return Err(CopyError::Deleted(partition)),
+            Polled::Truncated { partition, end, .. } => {
+                return Err(CopyError::Truncated(partition, end.offset));
+            }
         };
         if let Some(record) = fetched.records.get(left) {
             return Ok((record.offset < end && copied.has(record)).then_some(record.offset));

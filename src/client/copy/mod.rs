@@ -26,6 +26,10 @@ pub enum CopyError {
     Client(#[from] ClientError),
     #[error("records of {0} were deleted before they were read")]
     Deleted(TopicPartition),
+    #[error(
+        "an unclean election has removed the records of {0} from offset {1}, and the copy may have some of them"
+    )]
+    Truncated(TopicPartition, Offset),
 }
 
 /// Progress of one partition.
@@ -99,6 +103,9 @@ async fn send_records(
         let fetched = match consumer.poll().await? {
             Polled::Records(fetched) => fetched,
             Polled::OutOfRange { partition, .. } => return Err(CopyError::Deleted(partition)),
+            Polled::Truncated { partition, end, .. } => {
+                return Err(CopyError::Truncated(partition, end.offset));
+            }
         };
         let number = fetched.partition.partition;
         let with = |change: &mut dyn FnMut(&mut Partition) -> bool| {

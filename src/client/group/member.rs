@@ -29,11 +29,12 @@ use super::assignor::{self, Subscriber};
 use super::offsets::{Membership, coordinator_moved};
 use super::{group_id, protocol};
 use crate::cluster::{Client, Topics};
+use crate::consumer::Position;
 use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
 use crate::retry::is_temporary;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{Offset, TopicPartition};
+use klamm_base::ids::TopicPartition;
 use klamm_network::connection::ClientError;
 
 /// The only assignor that klamm's members support.
@@ -175,7 +176,7 @@ impl Member {
     /// Commits offsets of the assigned partitions.
     pub async fn commit(
         &self,
-        offsets: &BTreeMap<TopicPartition, Offset>,
+        offsets: &BTreeMap<TopicPartition, Position>,
     ) -> Result<PerPartition<()>, ClientError> {
         self.client
             .commit_offsets(&self.group, &self.membership, offsets)

@@ -12,10 +12,11 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::group_id;
 use crate::cluster::{Client, topic_name};
+use crate::consumer::Position;
 use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicPartition};
+use klamm_base::ids::{LeaderEpoch, Offset, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::events::RESET_TAG;
 
@@ -65,13 +66,31 @@ enum Purpose {
     Reset,
 }
 
-fn without_metadata(
-    offsets: &BTreeMap<TopicPartition, Offset>,
-) -> BTreeMap<TopicPartition, (Offset, String)> {
-    let plain = |(partition, offset): (&TopicPartition, &Offset)| {
-        (partition.clone(), (*offset, String::new()))
-    };
-    offsets.iter().map(plain).collect()
+/// What is committed for one partition. The rows of a request are ordered by partition.
+struct Row<'a> {
+    partition: &'a TopicPartition,
+    position: Position,
+    metadata: &'a str,
+}
+
+fn without_metadata<P: Copy + Into<Position>>(
+    offsets: &BTreeMap<TopicPartition, P>,
+) -> Vec<Row<'_>> {
+    let rows = offsets.iter().map(|(partition, position)| Row {
+        partition,
+        position: (*position).into(),
+        metadata: "",
+    });
+    rows.collect()
+}
+
+fn with_metadata(offsets: &BTreeMap<TopicPartition, (Offset, String)>) -> Vec<Row<'_>> {
+    let rows = offsets.iter().map(|(partition, (offset, metadata))| Row {
+        partition,
+        position: (*offset).into(),
+        metadata,
+    });
+    rows.collect()
 }
 
 impl Client {
@@ -169,10 +188,11 @@ impl Client {
         &self,
         group: &str,
         membership: &Membership,
-        offsets: &BTreeMap<TopicPartition, Offset>,
+        offsets: &BTreeMap<TopicPartition, impl Copy + Into<Position>>,
     ) -> Result<PerPartition<()>, ClientError> {
-        let offsets = without_metadata(offsets);
-        self.commit_with_metadata(group, membership, &offsets).await
+        let rows = without_metadata(offsets);
+        self.commit(group, membership, &rows, Purpose::Consuming)
+            .await
     }
 
     /// Sets offsets of a group without members. klamm records that as an event.
@@ -193,8 +213,13 @@ impl Client {
         membership: &Membership,
         offsets: &BTreeMap<TopicPartition, (Offset, String)>,
     ) -> Result<PerPartition<()>, ClientError> {
-        self.commit(group, membership, offsets, Purpose::Consuming)
-            .await
+        self.commit(
+            group,
+            membership,
+            &with_metadata(offsets),
+            Purpose::Consuming,
+        )
+        .await
     }
 
     /// Stores the progress of a command as offsets with metadata. They do not expire with
@@ -204,8 +229,13 @@ impl Client {
         group: &str,
         offsets: &BTreeMap<TopicPartition, (Offset, String)>,
     ) -> Result<(), ClientError> {
-        let answers =
-            (self.commit(group, &Membership::default(), offsets, Purpose::Progress)).await?;
+        let answers = (self.commit(
+            group,
+            &Membership::default(),
+            &with_metadata(offsets),
+            Purpose::Progress,
+        ))
+        .await?;
         answers.into_iter().try_for_each(|(partition, answer)| {
             let subject = || format!("offset of group {group} in {partition}");
             answer.map_err(|code| ClientError::refused(subject(), code))
@@ -216,7 +246,7 @@ impl Client {
         &self,
         group: &str,
         membership: &Membership,
-        offsets: &BTreeMap<TopicPartition, (Offset, String)>,
+        rows: &[Row<'_>],
         purpose: Purpose,
     ) -> Result<PerPartition<()>, ClientError> {
         let (most, retention_ms) = match purpose {
@@ -224,12 +254,17 @@ impl Client {
             Purpose::Consuming | Purpose::Reset => (NAMES, -1),
         };
         let mut topics = BTreeMap::<&str, Vec<OffsetCommitRequestPartition>>::new();
-        for (partition, (offset, metadata)) in offsets {
+        for Row {
+            partition,
+            position,
+            metadata,
+        } in rows
+        {
             let row = OffsetCommitRequestPartition::default()
                 .with_partition_index(partition.partition)
-                .with_committed_offset(*offset)
-                .with_committed_leader_epoch(NO_LEADER_EPOCH)
-                .with_committed_metadata(Some(StrBytes::from_string(metadata.clone())));
+                .with_committed_offset(position.offset)
+                .with_committed_leader_epoch(position.epoch)
+                .with_committed_metadata(Some(StrBytes::from_string((*metadata).to_owned())));
             topics.entry(&partition.topic).or_default().push(row);
         }
         let topic = |(name, rows): (&&str, &Vec<OffsetCommitRequestPartition>)| {

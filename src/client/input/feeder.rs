@@ -14,7 +14,7 @@ use super::encoding::{decoded, encoding_of};
 use super::lookup::Lookup;
 use super::object::Object;
 use super::order::Order;
-use super::pieces::{Piece, Pieces};
+use super::pieces::{Limit, Piece, Pieces};
 use super::template::{InputForm, Template};
 use crate::producer::Producer;
 use crate::producer::accumulator::NewRecord;
@@ -39,6 +39,7 @@ pub struct Feeder {
     encoder: Encoder,
     lookup: Option<Lookup>,
     pace: Pace,
+    limit: Limit,
     /// The lowest timestamp that was sent.
     pub oldest: Arc<AtomicI64>,
 }
@@ -52,6 +53,7 @@ impl Feeder {
         encoder: Encoder,
         lookup: Option<Lookup>,
         rate: Option<f64>,
+        limit: Limit,
     ) -> Self {
         Self {
             producer,
@@ -59,6 +61,7 @@ impl Feeder {
             encoder,
             lookup,
             pace: Pace::new(rate),
+            limit,
             oldest: Arc::new(TimestampMs::MAX.into()),
         }
     }
@@ -105,7 +108,7 @@ impl Feeder {
         let mut pieces = Pieces::new(input, self.template.form);
         pieces.delimiter.clone_from(&self.template.delimiter);
         let mut order = Order::default();
-        while let Some(Piece { line, bytes }) = pieces.next()? {
+        while let Some(Piece { line, bytes }) = pieces.next(&mut self.limit)? {
             let invalid = |why| InputError::Invalid { line, why };
             progress(bytes.len() as u64);
             let (partition, record) = if self.template.form == InputForm::Json {

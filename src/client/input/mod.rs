@@ -6,5 +6,5 @@ pub mod feeder;
 pub mod lookup;
 mod object;
 mod order;
-mod pieces;
+pub mod pieces;
 pub mod template;

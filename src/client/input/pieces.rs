@@ -1,14 +1,58 @@
 //! Splits the input into pieces that become one record each: lines, JSON objects, or everything.
 
-use std::io::{self, BufRead, ErrorKind, Read};
+use std::io::{self, BufRead, ErrorKind};
 
 use bytes::Bytes;
-use memchr::{memchr_iter, memchr3};
+use memchr::{memchr, memchr_iter, memchr3};
 
 use super::template::{InputForm, without_line_end};
 
-/// Maximum size of a piece. No broker accepts a larger request.
-pub const PIECE_MAX: u64 = 1 << 30;
+/// With its default, no broker accepts a larger request.
+const USUAL_LIMIT: usize = 100 << 20;
+/// No record is larger, even before its compression.
+pub const HIGHEST_LIMIT: usize = 1 << 30;
+
+/// The most bytes of a piece.
+pub struct Limit {
+    bytes: usize,
+    /// Asks the cluster for a higher limit. Few inputs need that, so it is called once, and only then.
+    raise: Option<Box<dyn FnOnce() -> usize + Send>>,
+}
+
+impl Limit {
+    pub fn new(raise: Box<dyn FnOnce() -> usize + Send>) -> Self {
+        Self {
+            bytes: USUAL_LIMIT,
+            raise: Some(raise),
+        }
+    }
+
+    fn append(&mut self, piece: &mut Piece, more: &[u8]) -> io::Result<()> {
+        let (size, line) = (piece.bytes.len() + more.len(), piece.line);
+        if size > self.bytes
+            && let Some(raise) = self.raise.take()
+        {
+            self.bytes = raise().clamp(self.bytes, HIGHEST_LIMIT);
+        }
+        if size > self.bytes {
+            let mebibytes = self.bytes >> 20;
+            return Err(io::Error::new(
+                ErrorKind::FileTooLarge,
+                format!(
+                    "line {line} has more than {mebibytes} MiB, which is too much for a record; --input json and --delimiter split an input that has no line breaks"
+                ),
+            ));
+        }
+        piece.bytes.try_reserve(more.len()).map_err(|_| {
+            io::Error::new(
+                ErrorKind::OutOfMemory,
+                format!("line {line} does not fit into the memory"),
+            )
+        })?;
+        piece.bytes.extend_from_slice(more);
+        Ok(())
+    }
+}
 
 /// See the module.
 pub struct Pieces<R> {
@@ -42,64 +86,72 @@ impl<R: BufRead> Pieces<R> {
         }
     }
 
-    pub fn next(&mut self) -> io::Result<Option<Piece>> {
-        let piece = match self.form {
-            InputForm::Json => self.json()?,
-            InputForm::Lines => self.one_line()?,
-            InputForm::Whole if self.done => None,
-            InputForm::Whole => {
-                let mut bytes = Vec::new();
-                self.input
-                    .by_ref()
-                    .take(PIECE_MAX + 1)
-                    .read_to_end(&mut bytes)?;
-                self.done = true;
-                Some(Piece { line: 1, bytes })
-            }
-        };
-        match piece {
-            Some(piece) if piece.bytes.len() as u64 > PIECE_MAX => Err(io::Error::new(
-                ErrorKind::FileTooLarge,
-                format!("line {}: a record has at most 1 GiB", piece.line),
-            )),
-            piece => Ok(piece),
+    pub fn next(&mut self, limit: &mut Limit) -> io::Result<Option<Piece>> {
+        match self.form {
+            InputForm::Json => self.json(limit),
+            InputForm::Lines => self.one_line(limit),
+            InputForm::Whole if self.done => Ok(None),
+            InputForm::Whole => self.everything(limit).map(Some),
         }
     }
 
-    fn one_line(&mut self) -> io::Result<Option<Piece>> {
-        let (mut bytes, end) = (Vec::new(), self.delimiter.as_deref().unwrap_or(b"\n"));
-        let mut input = self.input.by_ref().take(PIECE_MAX + 1);
-        let last = end[end.len() - 1];
-        while input.read_until(last, &mut bytes)? > 0
-            && bytes.last() == Some(&last)
-            && !bytes.ends_with(end)
-        {}
-        let (line, is_empty) = (self.line, bytes.is_empty());
+    fn empty_piece(&self) -> Piece {
+        Piece {
+            line: self.line,
+            bytes: Vec::new(),
+        }
+    }
+
+    fn everything(&mut self, limit: &mut Limit) -> io::Result<Piece> {
+        let mut piece = self.empty_piece();
+        while !self.done {
+            let chunk = filled(&mut self.input)?;
+            let used = chunk.len();
+            limit.append(&mut piece, chunk)?;
+            self.input.consume(used);
+            self.done = used == 0;
+        }
+        Ok(piece)
+    }
+
+    fn one_line(&mut self, limit: &mut Limit) -> io::Result<Option<Piece>> {
+        let (mut piece, end) = (
+            self.empty_piece(),
+            self.delimiter.as_deref().unwrap_or(b"\n"),
+        );
+        loop {
+            let chunk = filled(&mut self.input)?;
+            let used = memchr(end[end.len() - 1], chunk).map_or(chunk.len(), |at| at + 1);
+            limit.append(&mut piece, &chunk[..used])?;
+            self.input.consume(used);
+            if used == 0 || piece.bytes.ends_with(end) {
+                break;
+            }
+        }
+        let bytes = &mut piece.bytes;
+        let is_empty = bytes.is_empty();
         self.line += 1;
         match self.delimiter {
-            None => without_line_end(&mut bytes),
+            None => without_line_end(bytes),
             Some(_) if bytes.ends_with(end) => bytes.truncate(bytes.len() - end.len()),
             Some(_) => {}
         }
-        Ok((!is_empty).then_some(Piece { line, bytes }))
+        Ok((!is_empty).then_some(piece))
     }
 
     /// An object, over as many lines as it takes. Blanks and commas between objects, and brackets
     /// around all of them, do not count. Everything else comes as it is, for the parser to refuse.
-    fn json(&mut self) -> io::Result<Option<Piece>> {
+    fn json(&mut self, limit: &mut Limit) -> io::Result<Option<Piece>> {
         self.skip_separators()?;
-        let mut piece = Piece {
-            line: self.line,
-            bytes: Vec::new(),
-        };
+        let mut piece = self.empty_piece();
         let mut nesting = Nesting::default();
         loop {
             let chunk = filled(&mut self.input)?;
             let end = nesting.end_in(chunk);
             let used = end.map_or(chunk.len(), |end| end + 1);
-            piece.bytes.extend_from_slice(&chunk[..used]);
+            limit.append(&mut piece, &chunk[..used])?;
             self.input.consume(used);
-            if used == 0 || end.is_some() || piece.bytes.len() as u64 > PIECE_MAX {
+            if used == 0 || end.is_some() {
                 break;
             }
         }
@@ -130,12 +182,15 @@ impl<R: BufRead> Pieces<R> {
 
 /// The next bytes; empty at the end.
 fn filled(input: &mut impl BufRead) -> io::Result<&[u8]> {
-    while let Err(error) = input.fill_buf() {
-        if error.kind() != ErrorKind::Interrupted {
-            return Err(error);
+    loop {
+        match input.fill_buf() {
+            // A terminal would wait for a second Ctrl-D.
+            Ok([]) => return Ok(&[]),
+            Ok(_) => return input.fill_buf(),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
         }
     }
-    input.fill_buf()
 }
 
 /// Nesting of a byte in JSON objects, arrays and strings.
@@ -193,8 +248,8 @@ mod tests {
     fn all(input: &str, form: InputForm) -> io::Result<Vec<(u64, String)>> {
         // A small buffer, so that pieces cross its end.
         let mut pieces = Pieces::new(BufReader::with_capacity(3, input.as_bytes()), form);
-        let mut all = Vec::new();
-        while let Some(Piece { line, bytes }) = pieces.next()? {
+        let (mut all, mut limit) = (Vec::new(), Limit::new(Box::new(|| 0)));
+        while let Some(Piece { line, bytes }) = pieces.next(&mut limit)? {
             all.push((line, String::from_utf8(bytes).unwrap()));
         }
         Ok(all)
@@ -212,6 +267,19 @@ mod tests {
         let whole = [(1, "a\r\n\n".into())];
         assert_eq!(all("a\r\n\n", InputForm::Whole).unwrap(), whole);
         assert_eq!(all("", InputForm::Whole).unwrap(), [(1, "".into())]);
+    }
+
+    #[test]
+    fn endless_piece_ends_at_the_raised_limit() {
+        for form in [InputForm::Lines, InputForm::Json, InputForm::Whole] {
+            let mut limit = Limit {
+                bytes: 100,
+                raise: Some(Box::new(|| 1 << 20)),
+            };
+            let mut pieces = Pieces::new(BufReader::new(io::repeat(b'x')), form);
+            let error = pieces.next(&mut limit).unwrap_err().to_string();
+            assert!(error.starts_with("line 1 has more than 1 MiB"), "{error}");
+        }
     }
 
     #[test]

@@ -192,6 +192,6 @@ pub async fn read(
     consumer.add(partition.clone(), offset);
     Ok(match consumer.poll().await? {
         Polled::Records(fetched) => Some(fetched),
-        Polled::OutOfRange { .. } => None,
+        Polled::OutOfRange { .. } | Polled::Truncated { .. } => None,
     })
 }

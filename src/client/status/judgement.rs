@@ -562,7 +562,7 @@ fn wait_for_replicas(facts: &Facts) -> String {
     let command = if rate.is_planned {
         "cluster rebalance --rate RATE"
     } else {
-        "config alter --broker-defaults --add-config reassignment.throttled.rate=RATE"
+        "config alter --broker-defaults --config reassignment.throttled.rate=RATE"
     };
     format!(
         "{step}. Moves are throttled to {}/s for each node; `klamm {command}` changes that",

@@ -10,13 +10,13 @@ use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
 use klamm_protocol::node_state::{
-    CLOSING_TOPICS, DOWNLOADING, NO_SUCCESSOR, RESTORING_TOPIC, SLOW_LOOKUPS,
+    CLOSING_TOPICS, DOWNLOADING, NO_ACLS, NO_SUCCESSOR, RESTORING_TOPIC, SLOW_LOOKUPS,
 };
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Warning {
-    /// `low_min_isr`, `cordoned`, `leaving`, `slow_lookups`, `restoring_topic`, `downloading`, `no_successor` or
-    /// `closing_topics`.
+    /// `low_min_isr`, `cordoned`, `leaving`, `slow_lookups`, `restoring_topic`, `downloading`, `no_successor`,
+    /// `no_acls` or `closing_topics`.
     pub kind: &'static str,
     pub message: String,
     pub advice: String,
@@ -43,6 +43,7 @@ pub(super) fn warning_kind(concern: &str) -> Option<&'static str> {
         RESTORING_TOPIC => Some("restoring_topic"),
         DOWNLOADING => Some("downloading"),
         NO_SUCCESSOR => Some("no_successor"),
+        NO_ACLS => Some("no_acls"),
         CLOSING_TOPICS => Some("closing_topics"),
         _ => None,
     }
@@ -108,7 +109,7 @@ pub(super) fn cordoned(facts: &Facts) -> Option<Warning> {
             plural(open as i64 + 1, "replica")
         ),
         advice: format!(
-            "`klamm config alter --broker {first} --add-config cordoned.log.dirs=` lifts the cordon."
+            "`klamm config alter --broker {first} --config cordoned.log.dirs=` lifts the cordon."
         ),
     })
 }

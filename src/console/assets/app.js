@@ -15,6 +15,7 @@ import { Groups } from "./screens/groups.js";
 import { Login } from "./screens/login.js";
 import { NewSchema } from "./screens/new-schema.js";
 import { NewTopic } from "./screens/new-topic.js";
+import { Node } from "./screens/node.js";
 import { Overview } from "./screens/overview.js";
 import { Subject } from "./screens/subject.js";
 import { Subjects } from "./screens/subjects.js";
@@ -28,6 +29,7 @@ import { Empty, Failure } from "./ui/states.js";
 /** By the first part of the address: the screen without a name after it, and the one with a name. */
 const SCREENS = new Map([
   ["", [Overview]],
+  ["nodes", [Overview, Node]],
   ["topics", [Topics, Topic]],
   ["new-topic", [NewTopic]],
   ["groups", [Groups, Group]],

@@ -88,12 +88,22 @@ fn framed<'a>(record: &RecordRef<'a>, side: Part) -> Option<Framed<'a>> {
 impl Decoder {
     /// Replaces `out` with the text of a key or value. False if neither a chosen decoder nor a schema fits.
     pub fn decode(&mut self, record: &RecordRef<'_>, side: Part, out: &mut Vec<u8>) -> bool {
+        self.decode_as(record, side, Spelling::Plain, out)
+    }
+
+    fn decode_as(
+        &mut self,
+        record: &RecordRef<'_>,
+        side: Part,
+        spelling: Spelling,
+        out: &mut Vec<u8>,
+    ) -> bool {
         let chosen = self.chosen[side as usize].zip(side.pick(record.key, record.value));
         if chosen.is_some_and(|(decoder, bytes)| decoder.decode(bytes, out).is_ok()) {
             return true;
         }
         let framed = framed(record, side).filter(|_| self.has_registry);
-        framed.is_some_and(|it| self.apply(side, it, out).is_ok())
+        framed.is_some_and(|it| self.apply(side, it, spelling, out).is_ok())
     }
 
     /// Returns the name of the schema's type.
@@ -101,6 +111,7 @@ impl Decoder {
         &mut self,
         side: Part,
         framed: Framed<'_>,
+        spelling: Spelling,
         out: &mut Vec<u8>,
     ) -> Result<&'static str, Cow<'_, str>> {
         let id = framed.id;
@@ -114,7 +125,7 @@ impl Decoder {
         };
         let schema = schema.as_ref().map_err(|why| &**why)?;
         out.clear();
-        let decoded = schema.decode(framed.bytes(&mut Vec::new()), Spelling::Plain, out);
+        let decoded = schema.decode(framed.bytes(&mut Vec::new()), spelling, out);
         decoded.map_err(|why| why.0)?;
         Ok(schema.format().name())
     }
@@ -165,7 +176,7 @@ impl Decoder {
             return Vec::new();
         }
         let mut decoded = Vec::new();
-        let text = if self.decode(record, side, &mut decoded) {
+        let text = if self.decode_as(record, side, Spelling::Tabular, &mut decoded) {
             Some(&decoded[..])
         } else {
             side.pick(record.key, record.value)
@@ -210,7 +221,7 @@ impl Decoder {
             return Some(Datum::plain(bytes, limit));
         };
         let (mut json, is_complete) = (Vec::new(), self.is_complete);
-        let datum = match self.apply(side, framed, &mut json) {
+        let datum = match self.apply(side, framed, Spelling::Plain, &mut json) {
             Ok(format) => Datum {
                 hex: is_complete.then(|| hex::encode(bytes)),
                 ..Datum::decoded(format, &json, bytes.len(), limit)

@@ -19,7 +19,8 @@ pub fn decode(
     let mut decoder = Decoder {
         types,
         rest: Input(payload),
-        plain: spelling == Spelling::Plain,
+        plain: spelling != Spelling::Avro,
+        quotes_decimals: spelling != Spelling::Tabular,
         items_left: payload.len() + limits::AVRO_EMPTY_ITEMS,
         out_limit: out.len() + limits::DECODED_BYTES,
         depth: 0,
@@ -94,6 +95,7 @@ struct Decoder<'a> {
     types: &'a Types,
     rest: Input<'a>,
     plain: bool,
+    quotes_decimals: bool,
     items_left: usize,
     out_limit: usize,
     depth: usize,
@@ -192,8 +194,14 @@ impl<'a> Decoder<'a> {
 
     fn bytes(&mut self, it: &Type, length: usize) -> Outcome {
         let bytes = self.rest.take(length)?;
+        let logical = it.logical.filter(|it| self.plain && it.has_text());
+        if let Some(Logical::Decimal(decimal)) = logical
+            && !self.quotes_decimals
+        {
+            return decimal.write(bytes, self.out).map_err(fault);
+        }
         self.out.push(b'"');
-        match it.logical.filter(|it| self.plain && it.has_text()) {
+        match logical {
             Some(Logical::Decimal(decimal)) => decimal.write(bytes, self.out).map_err(fault)?,
             Some(Logical::Uuid) => {
                 let uuid = uuid::Uuid::from_slice(bytes).expect("the fixed has 16 bytes");

@@ -58,7 +58,7 @@ pub fn encode(
 ) -> Result<(), Mismatch> {
     let syntax = match spelling {
         Spelling::Avro => Syntax::Avro,
-        Spelling::Plain => Syntax::Plain,
+        Spelling::Plain | Spelling::Tabular => Syntax::Plain,
     };
     encode_in(types, json, syntax, out)
 }

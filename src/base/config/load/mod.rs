@@ -151,19 +151,32 @@ fn from_environment(
     providers: Option<Providers>,
     problems: &mut Vec<Problem>,
 ) -> Option<(&'static str, Fixed)> {
+    let name = key_of_variable(&variable)?;
+    accept(
+        &name,
+        value,
+        Place::Environment { variable },
+        providers,
+        problems,
+    )
+}
+
+/// Whether loading fails because of the name of this variable.
+pub fn is_unknown_variable(variable: &str) -> bool {
+    key_of_variable(variable).is_some_and(|name| find(&name).is_none())
+}
+
+/// The key that a variable would set, which need not exist.
+fn key_of_variable(variable: &str) -> Option<String> {
     let name = variable.strip_prefix(PREFIX)?;
-    if ARGUMENTS.contains(&variable.as_str()) || is_service_link(name) {
+    if ARGUMENTS.contains(&variable) || is_service_link(name) {
         return None;
     }
-    let place = Place::Environment {
-        variable: variable.clone(),
-    };
     let of_node = BROKER.keys().find(|key| variable_of(key.name) == variable);
-    let name = of_node
+    let known = of_node
         .map(|key| key.name.to_owned())
-        .or_else(|| name_of_variable(name))
-        .unwrap_or_else(|| name.replace('_', ".").to_ascii_lowercase());
-    accept(&name, value, place, providers, problems)
+        .or_else(|| name_of_variable(name));
+    Some(known.unwrap_or_else(|| name.replace('_', ".").to_ascii_lowercase()))
 }
 
 /// Kubernetes sets variables with the addresses of all services in every container. A service

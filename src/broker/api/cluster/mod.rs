@@ -6,6 +6,7 @@ pub mod api_versions;
 pub mod balance;
 pub mod bucket;
 pub mod describe_cluster;
+pub mod describe_connections;
 pub mod describe_events;
 pub mod describe_log_dirs;
 pub mod describe_node;

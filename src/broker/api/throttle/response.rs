@@ -6,6 +6,7 @@ use klamm_protocol::agreement::{CompareNodesResponse, CompareTransactionsRespons
 use klamm_protocol::backup::{BackupStepResponse, ListBackupsResponse, RunBackupResponse};
 use klamm_protocol::balance::BalanceResponse;
 use klamm_protocol::bucket::{DescribeBucketResponse, TakeBucketResponse};
+use klamm_protocol::connections::DescribeConnectionsResponse;
 use klamm_protocol::doctor::{DescribeProblemsResponse, FindUnreadResponse};
 use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
 use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
@@ -141,6 +142,7 @@ throttle_times! {
         FindIdleWorkersResponse
         CallWorkersResponse
         DescribeSessionResponse
+        DescribeConnectionsResponse
         PeerHelloResponse
         PeerProofResponse
         JoinClusterResponse

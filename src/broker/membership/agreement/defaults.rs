@@ -128,11 +128,12 @@ fn concern(id: BrokerId, difference: &Difference, image: &MetadataImage) -> Conc
             .to_owned()
     } else {
         format!(
-            "Set one value for all nodes: 'klamm config alter --broker-defaults --add-config {key}={agreed}'."
+            "Set one value for all nodes: `klamm config alter --broker-defaults --config {key}={}`.",
+            klamm_base::words::quoted(&agreed.to_string())
         )
     };
     for node in &difference.dynamic_on {
-        advice += &format!(" Then run 'klamm config alter --broker {node} --delete-config {key}'.");
+        advice += &format!(" Then run `klamm config alter --broker {node} --delete-config {key}`.");
     }
     Concern {
         problem: format!(

@@ -27,15 +27,15 @@ use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse};
 The cluster makes the moves itself, a few per node at a time. If the command is interrupted, they continue, and running it again shows their progress. It makes no new plan while or after it shows the progress of earlier moves. --cancel ends them, also those for a new node.
 
 Examples:
-  klamm cluster rebalance --plan
+  klamm cluster rebalance --dry-run
   klamm cluster rebalance --rate 50MiB
   klamm cluster rebalance --raise 3
   klamm cluster rebalance --cancel"
 )]
 pub struct Rebalance {
     /// Show the moves, their bytes and their time; change nothing
-    #[arg(long, visible_alias = "dry-run")]
-    plan: bool,
+    #[arg(long, alias = "plan")]
+    dry_run: bool,
     /// Give each partition at least this many replicas, or fail; from 3 on, the default of min.insync.replicas is 2
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     raise: Option<u8>,
@@ -43,16 +43,16 @@ pub struct Rebalance {
     #[arg(long, value_name = "SIZE", value_parser = moves::rate)]
     rate: Option<i64>,
     /// Do not wait for the moves
-    #[arg(long, conflicts_with = "plan")]
+    #[arg(long, conflicts_with = "dry_run")]
     no_wait: bool,
     /// End the rebalance; partitions that are being copied keep their previous replicas
-    #[arg(long, conflicts_with_all = ["plan", "raise", "rate", "no_wait"])]
+    #[arg(long, conflicts_with_all = ["dry_run", "raise", "rate", "no_wait"])]
     cancel: bool,
 }
 
 #[derive(Serialize)]
 struct Rebalanced {
-    /// False with `--plan`.
+    /// False with `--dry-run`.
     changed: bool,
     /// Moves of an earlier plan that are not finished. The new plan is empty then.
     moves_under_way: i32,
@@ -82,7 +82,7 @@ impl Rebalance {
         let plan = facts.plan_rebalance(self.raise.map_or(0, usize::from))?;
         moves::warn_of(&plan.fewer_racks);
         let mut answer = self.answer(&state, plan);
-        if self.plan {
+        if self.dry_run {
             return format.print(&answer, || plan_text(&answer, true));
         }
         match format.is_json() {
@@ -110,7 +110,7 @@ impl Rebalance {
         mut state: BalanceResponse,
         format: Format,
     ) -> Result {
-        if self.rate.is_some() && !self.plan {
+        if self.rate.is_some() && !self.dry_run {
             // `Rebalance` would end the wait of new nodes.
             client
                 .start_moves(state.level, Action::Reassign, self.rate, &[])
@@ -118,12 +118,12 @@ impl Rebalance {
             state.rate = self.rate.unwrap_or(state.rate);
         }
         let text = format!("Moves are under way: {}.", progress(&state, 0));
-        if self.plan || self.no_wait {
+        if self.dry_run || self.no_wait {
             let answer = self.answer(&state, Plan::default());
             format.print(&answer, || {
                 format!("{text} Plan again when they have ended.\n")
             })?;
-            return match self.raise.is_some() && !self.plan {
+            return match self.raise.is_some() && !self.dry_run {
                 false => Ok(()),
                 true => Err(CliError::failed_with_tip(
                     "--raise has added no replicas, because earlier moves are under way",
@@ -170,7 +170,7 @@ impl Rebalance {
     fn answer(&self, state: &BalanceResponse, plan: Plan) -> Rebalanced {
         let rate = self.rate.or(rate_of(state)).unwrap_or(DEFAULT_RATE);
         Rebalanced {
-            changed: !self.plan,
+            changed: !self.dry_run,
             moves_under_way: if plan.nodes.is_empty() {
                 state.moves_left
             } else {

@@ -48,6 +48,7 @@ const OF_BUCKET: [&str; 7] = [
 #[derive(Args)]
 #[command(
     group(ArgGroup::new("kind").required(true).args(FROM_DIRECTORIES).arg("from_bucket")),
+    override_usage = "klamm cluster recover [OPTIONS] <--from-this-node|--new-cluster>",
     after_help = "Works on the data directories of stopped nodes. Shows what they have and what would be lost, and asks before it changes anything. If it is interrupted, repeat it.
 
 After the loss of most voters: stop all remaining nodes, compare them with --dry-run, and recover from the one with the newest metadata. Start it, then the others that remain, and then empty nodes with --join in place of the lost ones.
@@ -69,7 +70,7 @@ pub struct Recover {
     #[arg(long, conflicts_with_all = OF_BUCKET)]
     new_cluster: bool,
     /// The earlier name of 'klamm backup restore --from-bucket'
-    #[arg(long, value_name = "URL")]
+    #[arg(long, hide = true, value_name = "URL")]
     from_bucket: Option<String>,
     #[command(flatten)]
     bucket: restore::Options,
@@ -90,6 +91,15 @@ pub struct Recover {
     /// Recover without asking
     #[arg(long, short)]
     yes: bool,
+}
+
+/// The help shows these options only for `klamm backup restore`.
+pub fn hide_earlier_options(option: clap::Arg) -> clap::Arg {
+    if OF_BUCKET.contains(&option.get_id().as_str()) {
+        option.hide(true)
+    } else {
+        option
+    }
 }
 
 #[derive(Serialize)]

@@ -14,12 +14,17 @@ pub use self::cluster::is_open_secret;
 pub use self::demands::Demands;
 use self::names::{CLUSTER_IDS, Meaning};
 use super::{Conversion, Given, Kept, REJECTED, listeners};
+use klamm_base::config::def::BROKER;
 use klamm_base::config::listener_keys::find;
 use klamm_base::config::load::Translated;
 use klamm_base::config::unsupported::why_absent;
+use klamm_broker::cluster_view::first_topics::FirstTopic;
 
 const ADVERTISED: &str = "advertised.listeners";
 const NODE_LISTENER: &str = "inter.broker.listener.name";
+pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+const TOPICS: &str = "KAFKA_CREATE_TOPICS";
+const TOPICS_SEPARATOR: &str = "KAFKA_CREATE_TOPICS_SEPARATOR";
 
 #[derive(Debug, Default)]
 pub struct Translation {
@@ -33,6 +38,7 @@ pub struct Translation {
     /// Whether some variable cannot be meant for a client.
     pub describes_broker: bool,
     pub demands: Demands,
+    pub topics: Vec<FirstTopic>,
 }
 
 /// The translation so far.
@@ -60,6 +66,7 @@ pub fn translate(environment: &[(String, String)], is_set: &dyn Fn(&str) -> bool
         }
     }
     translator.convert(&given);
+    translator.read_topics(environment);
     translator.result
 }
 
@@ -68,6 +75,7 @@ impl Translator<'_> {
     fn read(&mut self, environment: &[(String, String)]) -> Given {
         let (mut given, mut users) = (Given::new(), None);
         let mut sorted: Vec<_> = environment.iter().collect();
+        sorted.retain(|(name, _)| name != TOPICS && name != TOPICS_SEPARATOR);
         sorted.sort();
         for (variable, value) in sorted {
             let meaning = names::meaning(variable, value.trim());
@@ -88,6 +96,37 @@ impl Translator<'_> {
         demands.sign = demands.sign.or(users);
         self.result.demands = demands;
         given
+    }
+
+    fn read_topics(&mut self, environment: &[(String, String)]) {
+        let value_of = |wanted: &str| {
+            let found = environment.iter().find(|(name, _)| name == wanted);
+            found
+                .map(|(_, value)| value.as_str())
+                .filter(|value| !value.is_empty())
+        };
+        let Some(list) = value_of(TOPICS) else {
+            return;
+        };
+        self.result.known.push(TOPICS.into());
+        self.result.describes_broker = true;
+        // The image's script gives the separator to a shell, so files write a line break as `$'\n'`.
+        let separators = value_of(TOPICS_SEPARATOR)
+            .unwrap_or(",")
+            .replace(r"$'\n'", "\n");
+        for entry in list.split(|c| c == '\n' || separators.contains(c)) {
+            let entry = entry.trim().trim_matches(['"', '\'']);
+            if entry.is_empty() {
+                continue;
+            }
+            match entry.parse() {
+                Ok(topic) => self.result.topics.push(topic),
+                Err(why) => self
+                    .result
+                    .refusals
+                    .push(format!("{TOPICS}: {entry:?}: {why}")),
+            }
+        }
     }
 
     fn complete_listeners(&mut self, given: &mut Given) {
@@ -165,12 +204,23 @@ impl Translator<'_> {
                 "controller.listener.names" => {}
                 // The import leaves out PLAINTEXT, with a note that would only confuse here.
                 NODE_LISTENER => self.set(&variable, key, value.clone()),
+                // The import is cautious, because it leaves ACLs behind. A new container of Kafka has none either.
+                ALLOW_EVERYONE if value.eq_ignore_ascii_case("true") => self.set(&variable, key, "true".into()),
                 _ => conversion.convert(key, value),
             }
         }
         for note in conversion.notes {
             let (variable, what) = (self.variable_of(&note.key), note.what);
-            if note.blocks_start {
+            let is_unknown = find(&note.key).is_none() && why_absent(&note.key).is_none();
+            let meant = BROKER
+                .nearest(&note.key)
+                .filter(|_| is_unknown && !note.key.starts_with("listener.name."));
+            if let Some(meant) = meant.filter(|_| note.blocks_start) {
+                self.result.refusals.push(format!(
+                    "{variable}: neither Kafka nor klamm has the config {}, but it resembles {meant}, which keeps clients out\n = help: correct the name of the variable, or remove it",
+                    note.key
+                ));
+            } else if note.blocks_start {
                 self.result.refusals.push(format!(
                     "{variable}: {what}\n = help: without this restriction, klamm would be more open than Kafka; remove the variable to accept that"
                 ));

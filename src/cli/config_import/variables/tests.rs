@@ -196,3 +196,36 @@ fn invalid_value_is_refused() {
     let refusals = translated("KAFKA_LOG_RETENTION_MS='-1'", &[]).refusals;
     assert!(refusals[0].starts_with("KAFKA_LOG_RETENTION_MS: klamm rejects"));
 }
+
+#[test]
+fn mistyped_variable_is_not_called_a_restriction_of_kafka() {
+    let refusal = translated("KAFKA_SSL_ENABLED_MECHANISMS=PLAIN", &[])
+        .refusals
+        .concat();
+    assert!(
+        refusal.contains("resembles sasl.enabled.mechanisms"),
+        "{refusal}"
+    );
+    assert!(!refusal.contains("more open"), "{refusal}");
+}
+
+#[test]
+fn topics_have_the_separator_of_their_variable() {
+    for variables in [
+        "KAFKA_CREATE_TOPICS=a:1:1,b:2:1:compact,",
+        "KAFKA_CREATE_TOPICS=a:1:1;b:2:1:compact,delete KAFKA_CREATE_TOPICS_SEPARATOR=;",
+    ] {
+        let translation = translated(variables, &[]);
+        let names = Vec::from_iter(translation.topics.iter().map(|it| &*it.name));
+        assert_eq!(names, ["a", "b"]);
+        assert!(
+            translation.notes.is_empty() && translation.refusals.is_empty(),
+            "{translation:?}"
+        );
+    }
+    let refusals = translated("KAFKA_CREATE_TOPICS=a:many", &[]).refusals;
+    assert!(
+        refusals[0].starts_with("KAFKA_CREATE_TOPICS: \"a:many\""),
+        "{refusals:?}"
+    );
+}

@@ -200,12 +200,8 @@ impl Security {
                 "with --secure, cluster.secret must have at least {SECRET_LENGTH} characters, because certificates and a password are derived from it"
             ));
         }
-        let failed = |error: io::Error| {
-            format!(
-                "cannot write to {}: {error}\n = help: choose another data directory with --data DIR",
-                self.dir.display()
-            )
-        };
+        let data = self.dir.parent().unwrap_or(&self.dir);
+        let failed = |error: io::Error| crate::startup::unwritable_data(data, &error);
         let (authority, certificate) = self
             .certificates(&secrets, config)
             .map_err(|error| format!("cannot create a certificate: {error}"))?;

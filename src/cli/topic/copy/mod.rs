@@ -183,6 +183,9 @@ impl From<CopyError> for CliError {
     fn from(error: CopyError) -> Self {
         match error {
             CopyError::Client(error) => error.into(),
+            CopyError::Truncated(..) => {
+                Self::failed_with_tip(error.to_string(), "copy the topic again, to a new one")
+            }
             CopyError::Deleted(_) => Self::failed_with_tip(
                 error.to_string(),
                 "run the same command again to continue after them",

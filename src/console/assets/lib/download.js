@@ -32,6 +32,9 @@ const jsonLine = (topic, { partition, offset, timestamp, key, value, headers }) 
 const NUMERIC = /^\s*(?:(?:\d[\d,]*(?:\.\d*)?|\.\d+)(?:e[-+]?\d+)?|\d\d?[-/]\d\d?)\s*$/i;
 const isKept = (text) => /^-?(0|[1-9]\d*)(\.\d*[1-9])?$/.test(text) && text.replace(/\D/g, "").length <= 15;
 
+/** A number of JSON must stay a number, or a sum leaves it out. But an integer of more than 15 digits is an id, which a spreadsheet would round. */
+const isAmount = (json) => /^-?\d[\d.e+-]*$/i.test(json) && !/^-?\d{16,}$/.test(json);
+
 /** An apostrophe keeps spreadsheets from running a formula, and from changing the digits of a number. */
 function cell(text) {
   if (text == null) return "";
@@ -46,7 +49,7 @@ function datumCell(datum) {
   if (datum.cut) throw new Error("a field is too large for a column; download without columns");
   if (datum.format === "hex") return cell(`0x${datum.text}`);
   if (!isJson(datum)) return cell(datum.text);
-  return isKept(datum.text) ? datum.text : cell(readable(datum.text));
+  return isAmount(datum.text) ? datum.text : cell(readable(datum.text));
 }
 
 /** As in the list, a key or value without any of the chosen fields is given whole. */

@@ -68,9 +68,9 @@ function Offsets({ group, reload }) {
     numbers(type === "share" ? "Start offset" : "Committed", (it) => it.current_offset, count, { extra: true }),
     numbers("End offset", (it) => it.log_end_offset, count, { extra: true }),
     offsets.some((it) => it.scheduled > 0) &&
-      numbers("Scheduled", (it) => it.scheduled, count, { cell: pending("scheduled") }),
+      numbers("Scheduled", (it) => it.scheduled, count, { extra: true, cell: pending("scheduled") }),
     offsets.some((it) => it.waiting_for_key > 0) &&
-      numbers("Waiting for their key", (it) => it.waiting_for_key, count, { cell: blocked }),
+      numbers("Waiting for their key", (it) => it.waiting_for_key, count, { extra: true, cell: blocked }),
     numbers("Oldest unread", (it) => age(it)?.ms, duration, { extra: true, cell: (it) => ageText(age(it)) }),
     numbers("Lag", (it) => it.lag, count, {
       cell: (it) =>

@@ -7,13 +7,12 @@ import { html } from "../lib/html.js";
 import { readOnly } from "../lib/session.js";
 import { klamm } from "../lib/shell.js";
 import { Button } from "../ui/controls.js";
+import { Disks, TONES, nodeLink, stateOf } from "../ui/nodes.js";
 import { Card, Content, Figures, Page } from "../ui/page.js";
-import { Badge, Empty, Failure, Loading, Notice, State } from "../ui/states.js";
-import { Meter, Table, numbers } from "../ui/table.js";
+import { Empty, Failure, Loading, Notice } from "../ui/states.js";
+import { Table, numbers } from "../ui/table.js";
 import { Throughput } from "../ui/throughput.js";
 import { Problems, withCode } from "./problems.js";
-
-const TONES = { ok: "good", behind: "warn", down: "bad", unreachable: "bad" };
 
 const findings = (all) => html`<ul class="findings">
   ${all.map((it) => html`<li>${withCode(sentence(it.message))}${it.advice && html`<p class="muted">${withCode(it.advice)}</p>`}</li>`)}
@@ -28,17 +27,12 @@ function Health({ status, counts, internal }) {
   <//>`;
 }
 
-const MARKS = ["drained", "cordoned", "leaving"];
-
-const stateOf = (node) => html`<${State} tone=${TONES[node.state]}>${node.state}<//>
-  ${MARKS.filter((mark) => node[mark]).map((mark) => html`<${Badge} tone="warn">${mark}<//>`)}`;
-
 function Nodes({ status: { nodes }, sizes }) {
   // With a single node, this is obvious.
   const needed = nodes.length > 1 ? nodes.filter((it) => !it.may_stop) : [];
   const reasons = needed.map((it) => ({ message: `Node ${it.id}: ${it.stops_with_it.join("; ")}` }));
   const columns = [
-    { title: "Node", cell: (it) => html`<b>${it.id}</b>` },
+    { title: "Node", cell: (it) => html`<a href=${nodeLink(it.id)} aria-label="Node ${it.id}">${it.id}</a>` },
     { title: "State", cell: stateOf },
     { title: "Address", main: true, cell: (it) => `${it.host}:${it.port}` },
     nodes.some((it) => it.rack) && { title: "Rack", extra: true, cell: (it) => it.rack },
@@ -50,33 +44,8 @@ function Nodes({ status: { nodes }, sizes }) {
     numbers("Size", (it) => sizes[it.id], size),
     nodes.length > 1 && { title: "May stop", cell: (it) => (it.may_stop ? "yes" : "no") },
   ];
-  return html`<${Card} title="Nodes" actions=${html`<span class="muted extra">With internal topics</span>`}><${Table} label="Nodes" columns=${columns} rows=${nodes} /><//>
+  return html`<${Card} title="Nodes" actions=${html`<span class="muted extra">With internal topics</span>`}><${Table} label="Nodes" columns=${columns} rows=${nodes} href=${(it) => nodeLink(it.id)} /><//>
     ${needed.length > 0 && html`<${Card} title="Nodes that should not stop now" padded>${findings(reasons)}<//>`}`;
-}
-
-function Disks({ disks }) {
-  const used = (it) => 1 - it.usable_bytes / it.total_bytes;
-  const remark = (it) => it.error?.message ?? (it.full ? "full" : it.cordoned && "cordoned");
-  const columns = [
-    { title: "Node", cell: (it) => html`<b>${it.broker}</b>` },
-    {
-      title: "Directory",
-      main: true,
-      cell: (it) => html`${it.log_dir} ${remark(it) && html`<${Badge} tone="bad">${remark(it)}<//>`}`,
-    },
-    {
-      title: "Used",
-      number: true,
-      cell: (it) =>
-        it.total_bytes > 0 &&
-        html`<${Meter} share=${used(it)} tone=${used(it) > 0.9 && "bad"} />${Math.round(100 * used(it))}%`,
-    },
-    numbers("Free", (it) => it.usable_bytes, size),
-    numbers("Volume", (it) => it.total_bytes, size, { extra: true }),
-  ];
-  return (
-    disks.length > 0 && html`<${Card} title="Disks"><${Table} label="Disks" columns=${columns} rows=${disks} /><//>`
-  );
 }
 
 function backupFigure({ is_owner, is_late, age_seconds, restore_point }) {

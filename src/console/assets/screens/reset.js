@@ -57,7 +57,7 @@ const COLUMNS = [
   numbers("Partition", (it) => it.partition),
   numbers("First", (it) => it.start, count, { extra: true }),
   numbers("End", (it) => it.end, count, { extra: true }),
-  numbers("Now", (it) => it.current),
+  numbers("Now", (it) => it.current, count, { extra: true }),
   numbers(
     "New",
     (it) => it.new,

@@ -14,7 +14,7 @@ import { Command } from "./page.js";
 import { Toast } from "./toast.js";
 
 const SECTIONS = [
-  { part: "", icon: "overview", name: "Overview", key: "o" },
+  { part: "", icon: "overview", name: "Overview", key: "o", also: "nodes" },
   { part: "topics", icon: "topics", name: "Topics", key: "t", also: "new-topic" },
   { part: "groups", icon: "groups", name: "Consumer groups", key: "c" },
   { part: "queues", icon: "queues", name: "Share groups", key: "q" },

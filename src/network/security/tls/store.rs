@@ -14,6 +14,7 @@ use super::identity::Identity;
 use super::pem::{self, Section};
 use super::{certificate, private_key};
 use klamm_base::config::def::tls::{Password, TlsConfig};
+use klamm_base::words::quoted;
 
 /// Largest file. The authorities of a whole system have about 200 KiB.
 const LARGEST: u64 = 16 << 20;
@@ -124,7 +125,8 @@ fn open(path: &str, password: Option<&Password>, keys: &str) -> Result<(String, 
     let bytes = read(path).map_err(|error| format!("{what}: cannot read it: {error}"))?;
     let store = match &bytes[..] {
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => Err(format!(
-            "klamm does not read JKS files. Convert it with `keytool -importkeystore -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12`, and set {keys}.location={path}.p12"
+            "klamm does not read JKS files. Convert it with `keytool -importkeystore -srckeystore {0} -destkeystore {0}.p12 -deststoretype PKCS12`, and set {keys}.location={path}.p12",
+            quoted(path)
         )),
         // A single certificate, as Windows exports it.
         der if certificate::parse(der).is_some() => {
@@ -163,7 +165,8 @@ fn of_pkcs12(
             _ => "it is damaged, or no PKCS12 file in DER encoding",
         };
         format!(
-            "{why}. Convert a PKCS12 file with `openssl pkcs12 -legacy -nodes -in {path} -out NEW.pem`, and a PKCS7 file with `openssl pkcs7 -print_certs -inform DER -in {path} -out NEW.pem`"
+            "{why}. Convert a PKCS12 file with `openssl pkcs12 -legacy -nodes -in {0} -out NEW.pem`, and a PKCS7 file with `openssl pkcs7 -print_certs -inform DER -in {0} -out NEW.pem`",
+            quoted(path)
         )
     })
 }

@@ -182,6 +182,12 @@ impl Reader {
                             records: fetched.records.into(),
                             end: fetched.position,
                         },
+                        // As in the Java consumer, the position returns to the end of the kept records.
+                        Polled::Truncated { partition, end, .. } => Chunk {
+                            partition,
+                            records: Default::default(),
+                            end: end.offset,
+                        },
                         Polled::OutOfRange { partition, .. } => {
                             return Ok(Read::OutOfRange(partition));
                         }

@@ -1,18 +1,16 @@
-//! Lists the open connections with their traffic, for `klamm cluster connections`.
+//! Lists the open connections with their traffic, for `klamm cluster connections` and the console.
 //!
 //! Every connection counts its own traffic ([`Traffic`](crate::api::session::Traffic)). The list is
 //! locked only when a connection opens or closes, and when it is read.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
-use super::succession::Successions;
 use crate::api::session::Session;
 use klamm_base::ids::BrokerId;
+use klamm_base::open_connections::{OpenConnection, OpenConnections};
 
 /// Maximum rows of a response. Older connections come first, so repeated requests show the same
 /// ones.
@@ -21,7 +19,6 @@ const SHOWN_MAX: usize = 10_000;
 #[derive(Default)]
 pub struct Connections {
     state: Mutex<State>,
-    pub(super) successions: Successions,
 }
 
 #[derive(Default)]
@@ -34,33 +31,6 @@ struct State {
 pub struct Listed {
     connections: Arc<Connections>,
     id: u64,
-}
-
-/// The response of the HTTP listener.
-#[derive(Debug, Default, Deserialize, Serialize)]
-pub struct OpenConnections {
-    pub broker: BrokerId,
-    /// Number of open connections, including those that are not listed.
-    pub total: usize,
-    pub connections: Vec<OpenConnection>,
-}
-
-#[derive(Debug, Deserialize, Serialize)]
-pub struct OpenConnection {
-    /// Unique until the broker restarts.
-    pub id: u64,
-    pub address: SocketAddr,
-    pub listener: String,
-    /// In Kafka's format, for example `User:alice`.
-    pub principal: String,
-    /// From the first request; empty if the client sends none.
-    pub client_id: String,
-    pub software_name: Option<String>,
-    pub software_version: Option<String>,
-    pub age_ms: u64,
-    pub requests: u64,
-    pub received_bytes: u64,
-    pub sent_bytes: u64,
 }
 
 impl Connections {

@@ -1,0 +1,241 @@
+//! Finds the mounts of a container that Kafka's images would use, and klamm does not (decision 38). Pure.
+//!
+//! Such a volume stays empty, while the data goes to one without a name, which `docker compose down` leaves
+//! behind. Such a file may have the security of the broker.
+
+use std::path::{Path, PathBuf};
+
+use crate::startup::image;
+use klamm_base::concerns::Concern;
+
+/// The kind of the problem in the status.
+pub(super) const KIND: &str = "unused-mount";
+
+/// Where the images of Apache, Confluent, Bitnami and wurstmeister keep their data.
+const DATA: [&str; 6] = [
+    "/var/lib/kafka",
+    "/tmp/kraft-combined-logs",
+    "/tmp/kafka-logs",
+    "/bitnami/kafka/data",
+    "/opt/kafka/data",
+    "/kafka",
+];
+
+/// Their variables for other places.
+const DATA_VARIABLES: [&str; 4] = [
+    "KAFKA_LOG_DIRS",
+    "KAFKA_LOG_DIR",
+    "KAFKA_CFG_LOG_DIRS",
+    "KAFKA_CFG_LOG_DIR",
+];
+
+/// Where they look for files with configs.
+const CONFIG_FOLDERS: [&str; 5] = [
+    "/mnt/shared/config",
+    "/etc/kafka",
+    "/opt/kafka/config",
+    "/bitnami/kafka/config",
+    "/opt/bitnami/kafka/config",
+];
+const CONFIG_FILES: [&str; 5] = [
+    "server.properties",
+    "kafka.properties",
+    "kraft/server.properties",
+    "docker/server.properties",
+    "kafka_jaas.conf",
+];
+
+/// What the node has and uses.
+pub(super) struct Container<'a> {
+    /// The text of /proc/self/mountinfo.
+    pub mounts: &'a str,
+    pub environment: &'a [(String, String)],
+    pub data_dirs: &'a [String],
+    pub exists: &'a dyn Fn(&Path) -> bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Unused {
+    Volume(PathBuf),
+    Configs(PathBuf),
+}
+
+impl Container<'_> {
+    pub(super) fn unused_mounts(&self) -> Vec<Unused> {
+        let mounts = Vec::from_iter(self.mounts.lines().filter_map(mount_point));
+        let holder_of = |path: &Path| {
+            let holders = mounts.iter().filter(|mount| path.starts_with(mount));
+            holders.max_by_key(|mount| mount.as_os_str().len())
+        };
+        let mut unused = Vec::new();
+        let mut with_configs = Vec::new();
+        for folder in CONFIG_FOLDERS {
+            for file in CONFIG_FILES.map(|name| Path::new(folder).join(name)) {
+                if let Some(mount) = holder_of(&file).filter(|_| (self.exists)(&file)) {
+                    with_configs.push(mount);
+                    unused.push(Unused::Configs(file));
+                }
+            }
+        }
+        let places = self.data_of_kafka();
+        for mount in &mounts {
+            let is_for_data =
+                |place: &&Path| mount.starts_with(place) || holder_of(place) == Some(mount);
+            let is_used = self
+                .data_dirs
+                .iter()
+                .any(|dir| holder_of(Path::new(dir)) == Some(mount));
+            let volume = Unused::Volume(mount.clone());
+            if places.iter().any(is_for_data)
+                && !is_used
+                && !with_configs.contains(&mount)
+                && !unused.contains(&volume)
+            {
+                unused.push(volume);
+            }
+        }
+        unused
+    }
+
+    /// Kafka's variables replace the defaults of its images, but Compose files often mount those, too.
+    fn data_of_kafka(&self) -> Vec<&Path> {
+        let variables = self
+            .environment
+            .iter()
+            .filter(|(name, _)| DATA_VARIABLES.contains(&name.as_str()));
+        let chosen = variables.flat_map(|(_, list)| list.split(',').map(str::trim));
+        let all = chosen.chain(DATA).map(Path::new);
+        all.filter(|path| path.is_absolute() && path.parent().is_some())
+            .collect()
+    }
+}
+
+/// Parses a line of `mountinfo`: `… … … root mount-point options … - type …`. `None` for what cannot be a volume.
+fn mount_point(line: &str) -> Option<PathBuf> {
+    let (mount, file_system) = line.split_once(" - ")?;
+    let mut fields = mount.split(' ').skip(3);
+    let (root, point) = (fields.next()?, fields.next()?);
+    let is_scratch = root == "/" && file_system.starts_with("tmpfs ");
+    // Containers with a read-only root get a /tmp for other reasons.
+    if is_scratch || point == "/" || point == "/tmp" {
+        return None;
+    }
+    Some(point.replace(r"\040", " ").into())
+}
+
+impl Unused {
+    /// `has_data`: the node has run before, so its data is elsewhere.
+    pub(super) fn concern(&self, has_data: bool) -> Concern {
+        let (_, own) = image::DATA;
+        match self {
+            Self::Volume(path) => Concern {
+                problem: format!(
+                    "A volume is mounted at {}, where Kafka's images keep their data, but klamm does not use it. Data that is in no named volume is lost with the container.",
+                    path.display()
+                ),
+                advice: if has_data {
+                    format!(
+                        "If a named volume is mounted at {own}, remove the other mount. Otherwise stop the container without removing it, copy {own} into an empty volume, and mount that at {own}."
+                    )
+                } else {
+                    format!(
+                        "Mount an empty volume at {own} instead. klamm cannot read the data of Kafka."
+                    )
+                },
+            },
+            Self::Configs(path) => Concern {
+                problem: format!(
+                    "The file {} is mounted where Kafka's images read their configs, but klamm does not read it.",
+                    path.display()
+                ),
+                advice: if path
+                    .extension()
+                    .is_some_and(|extension| extension == "properties")
+                {
+                    "Convert it with `klamm config import FILE --to klamm.toml`. Mount the result instead, and name it in the variable KLAMM_CONFIG.".into()
+                } else {
+                    "Set sasl.jaas.config, or create the first user with the variable KLAMM_ADD_SCRAM. Then remove the mount.".into()
+                },
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `volumes` and `files` are separated by blanks.
+    fn unused(volumes: &str, files: &str, kafka_log_dirs: &str, data_dir: &str) -> Vec<Unused> {
+        let mut mounts =
+            "1 0 0:1 / / rw - overlay overlay rw\n2 1 0:2 / /scratch rw - tmpfs tmpfs rw\n"
+                .to_owned();
+        for volume in volumes.split_whitespace() {
+            mounts +=
+                &format!("3 1 8:1 /volumes/v/_data {volume} rw master:1 - ext4 /dev/sda1 rw\n");
+        }
+        let container = Container {
+            mounts: &mounts,
+            environment: &[("KAFKA_LOG_DIRS".into(), kafka_log_dirs.into())],
+            data_dirs: &[data_dir.into()],
+            exists: &|path| files.split(' ').any(|file| Path::new(file) == path),
+        };
+        container.unused_mounts()
+    }
+
+    #[test]
+    fn volumes_of_kafkas_images_are_found() {
+        for (volume, log_dirs) in [
+            ("/var/lib/kafka/data", ""),
+            ("/var/lib/kafka", ""),
+            ("/bitnami", ""),
+            ("/bitnami/kafka", ""),
+            ("/tmp/kraft-combined-logs", ""),
+            ("/data", "/scratch/a, /data/kafka"),
+        ] {
+            let found = unused(
+                &format!("/var/lib/klamm {volume}"),
+                "",
+                log_dirs,
+                "/var/lib/klamm",
+            );
+            assert_eq!(found, [Unused::Volume(volume.into())]);
+        }
+    }
+
+    #[test]
+    fn files_with_configs_are_found() {
+        for (mount, file) in [
+            ("/mnt/shared/config", "/mnt/shared/config/server.properties"),
+            (
+                "/etc/kafka/server.properties",
+                "/etc/kafka/server.properties",
+            ),
+            ("/bitnami/kafka", "/bitnami/kafka/config/server.properties"),
+        ] {
+            assert_eq!(
+                unused(mount, file, "", "/var/lib/klamm"),
+                [Unused::Configs(file.into())]
+            );
+        }
+    }
+
+    #[test]
+    fn used_and_unrelated_mounts_are_accepted() {
+        for (volumes, log_dirs, data_dir) in [
+            (
+                "/var/lib/klamm /etc/kafka/secrets /mnt/shared/config /tmp /kafka-tools",
+                "",
+                "/var/lib/klamm",
+            ),
+            ("/var/lib/kafka/data", "", "/var/lib/kafka/data/klamm"),
+            ("/var/lib/klamm", "/var/lib/klamm", "/var/lib/klamm"),
+            ("/var/lib/klamm", "/scratch/logs,,/", "/var/lib/klamm"),
+        ] {
+            assert_eq!(
+                unused(volumes, "/etc/kafka/server.properties", log_dirs, data_dir),
+                []
+            );
+        }
+    }
+}
