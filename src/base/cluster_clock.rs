@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use super::deliberate_bug::{Bug, has_bug};
 use super::ids::{BrokerId, TimestampMs};
 use super::time::{Clock, Mono};
+use crate::cold::{ColdCollect, ColdSort};
 
 /// Clocks agree if they differ by at most this.
 const TOLERANCE_MS: u64 = 60_000;
@@ -105,7 +106,7 @@ impl ClusterClock {
     pub fn compare_with(&self, nodes: impl Iterator<Item = BrokerId>) {
         let mut others = self.shared.others.lock();
         let known = nodes.map(|id| (id, others.get(&id).copied().flatten()));
-        *others = known.collect();
+        *others = known.cold_collect();
         drop(others);
         self.correct();
     }
@@ -157,7 +158,7 @@ impl ClusterClock {
         let (own, others) = self.times();
         let known = others.iter().filter_map(|(_, time)| *time);
         let mut times: Vec<_> = known.chain([own]).collect();
-        times.sort_unstable();
+        times.cold_sort();
         (own, times)
     }
 
@@ -193,7 +194,7 @@ fn judge(own: TimestampMs, others: &[(BrokerId, Option<TimestampMs>)]) -> Verdic
         }
     }
     let nodes = others.len() + 1;
-    agreeing.sort_unstable();
+    agreeing.cold_sort();
     match agreeing.iter().rev().nth(nodes / 2) {
         Some(reached) => Verdict::Agrees(own.min(*reached)),
         None if differing.is_empty() => Verdict::Unknown(unknown),

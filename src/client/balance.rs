@@ -15,6 +15,7 @@ use super::cluster::{Client, topic_name};
 use super::log_dirs::{Dir, dirs_of};
 use super::reassignments::Reassignment;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::ClientError;
@@ -116,7 +117,7 @@ impl Client {
         let request = BalanceRequest::of(Action::Describe);
         let state = timeout(PATIENCE, self.try_balance(&request)).await;
         let nodes = state.into_iter().flatten().flat_map(|state| state.nodes);
-        nodes.filter(test).map(|it| it.id).collect()
+        nodes.filter(test).map(|it| it.id).cold_collect()
     }
 
     /// The bytes that the new replicas of these reassignments have. Nodes that do not answer count as 0.

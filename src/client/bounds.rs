@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::time::sleep;
 
 use crate::Client;
 use crate::cluster::Topics;
 use crate::offsets::{IsolationLevel, OffsetSpec, all_found};
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, Offset, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
 
@@ -48,7 +50,7 @@ pub async fn bounds(
             },
         ))
     });
-    Ok(both.collect())
+    Ok(both.cold_collect())
 }
 
 /// The offsets of a topic's partitions, once every record that their leaders have now is replicated
@@ -88,31 +90,39 @@ pub async fn known_bounds(
     client: &Client,
     partitions: impl IntoIterator<Item = TopicPartition>,
 ) -> Result<BTreeMap<TopicPartition, Bounds>, ClientError> {
-    let mut led = Vec::from_iter(partitions);
-    let mut retry = client.retry();
-    let mut unreachable = Vec::new();
-    loop {
-        let (mut by_leader, _) = client.leaders_of(led.drain(..).map(|it| (it, ()))).await?;
-        by_leader.retain(|leader, _| !unreachable.contains(leader));
-        let leaders = Vec::from_iter(by_leader.keys().copied());
-        led.extend(
-            by_leader
-                .into_values()
-                .flatten()
-                .map(|(partition, ())| partition),
-        );
-        let missing = client.unreachable(&leaders).await;
-        if !missing.is_empty() {
-            unreachable.extend(missing.into_iter().map(|(id, _)| id));
-            sleep(FAILOVER).await;
-            continue;
+    bounds_of_reachable(client, Vec::from_iter(partitions)).await
+}
+
+fn bounds_of_reachable(
+    client: &Client,
+    mut led: Vec<TopicPartition>,
+) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, Bounds>, ClientError>> {
+    Box::pin(async move {
+        let mut retry = client.retry();
+        let mut unreachable = Vec::new();
+        loop {
+            let (mut by_leader, _) = client.leaders_of(led.drain(..).map(|it| (it, ()))).await?;
+            by_leader.retain(|leader, _| !unreachable.contains(leader));
+            let leaders = Vec::from_iter(by_leader.keys().copied());
+            led.extend(
+                by_leader
+                    .into_values()
+                    .flatten()
+                    .map(|(partition, ())| partition),
+            );
+            let missing = client.unreachable(&leaders).await;
+            if !missing.is_empty() {
+                unreachable.extend(missing.into_iter().map(|(id, _)| id));
+                sleep(FAILOVER).await;
+                continue;
+            }
+            let error = tokio::select! {
+                found = Box::pin(available_bounds(client, &led)) => return found,
+                error = Box::pin(first_fenced(client, &leaders)) => error,
+            };
+            retry.after(error).await?;
         }
-        let error = tokio::select! {
-            found = Box::pin(available_bounds(client, &led)) => return found,
-            error = Box::pin(first_fenced(client, &leaders)) => error,
-        };
-        retry.after(error).await?;
-    }
+    })
 }
 
 /// Ends when the cluster has given up on one of these nodes, which is long before a request to it times out.
@@ -138,7 +148,7 @@ async fn available_bounds(
         let latest = latest.get(&partition)?.as_ref().ok()?.offset.max(earliest);
         Some((partition, Bounds { earliest, latest }))
     });
-    Ok(both.collect())
+    Ok(both.cold_collect())
 }
 
 /// The first offset of each partition at or after a time; −1 if there is none.

@@ -17,6 +17,7 @@ use super::created::CreatedTopics;
 use super::metadata::{ClusterMetadata, Topic};
 use super::retry::Retry;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::BrokerId;
 use klamm_network::connection::Address;
 use klamm_network::connection::Connection;
@@ -205,54 +206,60 @@ impl Client {
 
     /// Returns a connection to any broker: an existing one, or the first that can be opened. A
     /// broker that has left a request unanswered comes last, because it may be frozen.
-    pub async fn any(&self) -> Result<Arc<Connection>, ClientError> {
-        if let Some(inside) = &self.inside {
-            return self.open_inside(inside, inside.own).await;
-        }
-        let addresses = {
-            let mut state = self.state.lock();
-            state.forget_unusable();
-            let open = state.connections.values().filter(|it| !it.is_stalled());
-            if let Some(connection) = open.min_by_key(|it| it.unanswered()) {
-                return Ok(connection.clone());
+    pub fn any(&self) -> BoxFuture<'_, Result<Arc<Connection>, ClientError>> {
+        Box::pin(async move {
+            if let Some(inside) = &self.inside {
+                return self.open_inside(inside, inside.own).await;
             }
-            let known = state.brokers.values();
-            let known = known.filter(|address| !self.bootstrap.contains(address));
-            let mut all: Vec<Address> = self.bootstrap.iter().chain(known).cloned().collect();
-            all.sort_by_key(|at| state.silent.contains(at) || state.connections.contains_key(at));
-            all
-        };
-        let mut tried = Vec::new();
-        for address in &addresses {
-            match self.open(address).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => tried.push(error),
+            let addresses = {
+                let mut state = self.state.lock();
+                state.forget_unusable();
+                let open = state.connections.values().filter(|it| !it.is_stalled());
+                if let Some(connection) = open.min_by_key(|it| it.unanswered()) {
+                    return Ok(connection.clone());
+                }
+                let known = state.brokers.values();
+                let known = known.filter(|address| !self.bootstrap.contains(address));
+                let mut all: Vec<Address> = self.bootstrap.iter().chain(known).cloned().collect();
+                all.cold_sort_by_key(|at| {
+                    state.silent.contains(at) || state.connections.contains_key(at)
+                });
+                all
+            };
+            let mut tried = Vec::new();
+            for address in &addresses {
+                match self.open(address).await {
+                    Ok(connection) => return Ok(connection),
+                    Err(error) => tried.push(error),
+                }
             }
-        }
-        Err(if tried.len() == 1 {
-            tried.remove(0)
-        } else {
-            ClientError::NoBroker(tried)
+            Err(if tried.len() == 1 {
+                tried.remove(0)
+            } else {
+                ClientError::NoBroker(tried)
+            })
         })
     }
 
     /// Returns a connection to one broker of the cluster.
-    pub async fn broker(&self, id: BrokerId) -> Result<Arc<Connection>, ClientError> {
-        if let Some(inside) = &self.inside {
-            return self.open_inside(inside, id).await;
-        }
-        if self.address_of(id).is_none() {
-            self.metadata(Topics::None, false).await?;
-        }
-        let address = match self.address_of(id) {
-            Some(address) => address,
-            None => Box::pin(self.address_of_unlisted(id)).await?,
-        };
-        self.open(&address).await.map_err(|error| match error {
-            ClientError::Connect { .. } | ClientError::ConnectTimeout { .. } => {
-                self.never_reached(id, address.clone(), error)
+    pub fn broker(&self, id: BrokerId) -> BoxFuture<'_, Result<Arc<Connection>, ClientError>> {
+        Box::pin(async move {
+            if let Some(inside) = &self.inside {
+                return self.open_inside(inside, id).await;
             }
-            other => other,
+            if self.address_of(id).is_none() {
+                self.metadata(Topics::None, false).await?;
+            }
+            let address = match self.address_of(id) {
+                Some(address) => address,
+                None => Box::pin(self.address_of_unlisted(id)).await?,
+            };
+            self.open(&address).await.map_err(|error| match error {
+                ClientError::Connect { .. } | ClientError::ConnectTimeout { .. } => {
+                    self.never_reached(id, address.clone(), error)
+                }
+                other => other,
+            })
         })
     }
 
@@ -277,26 +284,28 @@ impl Client {
 
     /// Returns a connection to the controller, or to a broker that forwards administrative requests
     /// to it.
-    pub async fn controller(&self) -> Result<Arc<Connection>, ClientError> {
-        if self.inside.is_some() {
-            return self.any().await;
-        }
-        let known = self.state.lock().controller;
-        let id = match known {
-            Some(id) => Some(id),
-            None => self.metadata(Topics::None, false).await?.controller,
-        };
-        let Some(id) = id else {
-            return self.any().await;
-        };
-        match self.broker(id).await {
-            // It may have stopped a moment ago. The others forward requests to the next controller.
-            Err(error) if self.state.lock().brokers.len() > 1 => {
-                self.forget_controller();
-                self.any().await.map_err(|_| error)
+    pub fn controller(&self) -> BoxFuture<'_, Result<Arc<Connection>, ClientError>> {
+        Box::pin(async move {
+            if self.inside.is_some() {
+                return self.any().await;
             }
-            result => result,
-        }
+            let known = self.state.lock().controller;
+            let id = match known {
+                Some(id) => Some(id),
+                None => self.metadata(Topics::None, false).await?.controller,
+            };
+            let Some(id) = id else {
+                return self.any().await;
+            };
+            match self.broker(id).await {
+                // It may have stopped a moment ago. The others forward requests to the next controller.
+                Err(error) if self.state.lock().brokers.len() > 1 => {
+                    self.forget_controller();
+                    self.any().await.map_err(|_| error)
+                }
+                result => result,
+            }
+        })
     }
 
     /// Forgets the controller, so that the next request looks it up again.
@@ -318,20 +327,22 @@ impl Client {
     }
 
     /// Requests metadata, and updates the addresses of the brokers.
-    pub async fn metadata(
-        &self,
-        topics: Topics<'_>,
+    pub fn metadata<'a>(
+        &'a self,
+        topics: Topics<'a>,
         auto_create: bool,
-    ) -> Result<ClusterMetadata, ClientError> {
-        let mut retry = self.retry();
-        loop {
-            match self.try_metadata(topics, auto_create).await {
-                Ok(metadata) => return Ok(metadata),
-                // A lost connection may only have been idle for too long, so it is retried. A
-                // failed connection attempt is reported immediately.
-                Err(error) => retry.after(error).await?,
+    ) -> BoxFuture<'a, Result<ClusterMetadata, ClientError>> {
+        Box::pin(async move {
+            let mut retry = self.retry();
+            loop {
+                match self.try_metadata(topics, auto_create).await {
+                    Ok(metadata) => return Ok(metadata),
+                    // A lost connection may only have been idle for too long, so it is retried. A
+                    // failed connection attempt is reported immediately.
+                    Err(error) => retry.after(error).await?,
+                }
             }
-        }
+        })
     }
 
     /// Looks up a topic with its partitions. Waits if the topic is being created.
@@ -368,46 +379,49 @@ impl Client {
         Err(ClientError::refused(format!("topic {name}"), code))
     }
 
-    async fn try_metadata(
-        &self,
-        topics: Topics<'_>,
+    fn try_metadata<'a>(
+        &'a self,
+        topics: Topics<'a>,
         auto_create: bool,
-    ) -> Result<ClusterMetadata, ClientError> {
-        let connection = self.any().await?;
-        let version = connection.version_of::<MetadataRequest>()?;
-        let named = |names: &[&str]| {
-            let topic =
-                |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-            Some(names.iter().map(topic).collect())
-        };
-        let wanted = match topics {
-            // In version 0 an empty list means all topics.
-            Topics::All if version == 0 => named(&[]),
-            Topics::All => None,
-            Topics::None => named(&[]),
-            Topics::Named(names) => named(names),
-        };
-        let request = MetadataRequest::default()
-            .with_topics(wanted)
-            .with_allow_auto_topic_creation(auto_create || version < 4);
-        let mut metadata = ClusterMetadata::new(connection.send_version(&request, version).await?);
-        let mut state = self.state.lock();
-        let now = Instant::now();
-        for topic in metadata.topics.values_mut() {
-            state.created.correct(topic, now);
-        }
-        let brokers = metadata.brokers.iter();
-        let is_at_bootstrap = self.is_beside_node && metadata.brokers.len() == 1;
-        let reached = brokers.map(|(&id, it)| match is_at_bootstrap {
-            true => (id, self.bootstrap[0].clone()),
-            false => (id, it.address.clone()),
-        });
-        state.set_brokers(reached.collect());
-        state.controller = metadata.controller;
-        if state.cluster_id.is_none() {
-            state.cluster_id.clone_from(&metadata.cluster_id);
-        }
-        Ok(metadata)
+    ) -> BoxFuture<'a, Result<ClusterMetadata, ClientError>> {
+        Box::pin(async move {
+            let connection = self.any().await?;
+            let version = connection.version_of::<MetadataRequest>()?;
+            let named = |names: &[&str]| {
+                let topic =
+                    |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+                Some(names.iter().map(topic).collect())
+            };
+            let wanted = match topics {
+                // In version 0 an empty list means all topics.
+                Topics::All if version == 0 => named(&[]),
+                Topics::All => None,
+                Topics::None => named(&[]),
+                Topics::Named(names) => named(names),
+            };
+            let request = MetadataRequest::default()
+                .with_topics(wanted)
+                .with_allow_auto_topic_creation(auto_create || version < 4);
+            let mut metadata =
+                ClusterMetadata::new(connection.send_version(&request, version).await?);
+            let mut state = self.state.lock();
+            let now = Instant::now();
+            for topic in metadata.topics.values_mut() {
+                state.created.correct(topic, now);
+            }
+            let brokers = metadata.brokers.iter();
+            let is_at_bootstrap = self.is_beside_node && metadata.brokers.len() == 1;
+            let reached = brokers.map(|(&id, it)| match is_at_bootstrap {
+                true => (id, self.bootstrap[0].clone()),
+                false => (id, it.address.clone()),
+            });
+            state.set_brokers(reached.collect());
+            state.controller = metadata.controller;
+            if state.cluster_id.is_none() {
+                state.cluster_id.clone_from(&metadata.cluster_id);
+            }
+            Ok(metadata)
+        })
     }
 
     /// Makes look-ups wait for these new topics. A client inside a node always asks the node that has
@@ -439,53 +453,60 @@ impl Client {
         (inside.connect)(id, self.options.clone()).await.ok()
     }
 
-    async fn open_inside(
-        &self,
-        inside: &Inside,
+    fn open_inside<'a>(
+        &'a self,
+        inside: &'a Inside,
         id: BrokerId,
-    ) -> Result<Arc<Connection>, ClientError> {
-        let open = self.state.lock().to_nodes.get(&id).cloned();
-        if let Some(connection) = open.filter(|connection| connection.is_usable()) {
-            return Ok(connection);
-        }
-        let connection = Arc::new((inside.connect)(id, self.options.clone()).await?);
-        self.state.lock().to_nodes.insert(id, connection.clone());
-        Ok(connection)
+    ) -> BoxFuture<'a, Result<Arc<Connection>, ClientError>> {
+        Box::pin(async move {
+            let open = self.state.lock().to_nodes.get(&id).cloned();
+            if let Some(connection) = open.filter(|connection| connection.is_usable()) {
+                return Ok(connection);
+            }
+            let connection = Arc::new((inside.connect)(id, self.options.clone()).await?);
+            self.state.lock().to_nodes.insert(id, connection.clone());
+            Ok(connection)
+        })
     }
 
-    async fn open(&self, address: &Address) -> Result<Arc<Connection>, ClientError> {
-        let open = self
-            .state
-            .lock()
-            .connections
-            .get(address)
-            .filter(|connection| connection.is_usable())
-            .cloned();
-        if let Some(connection) = open {
-            return Ok(connection);
-        }
-        self.state.lock().forget_unusable();
-        let opened = connect(address, &self.options).await;
-        if let Ok(connection) = &opened {
-            self.compare_cluster_id(address, connection).await?;
-        }
-        let mut state = self.state.lock();
-        let connection = Arc::new(opened.map_err(|error| match error {
-            ClientError::Connect { .. } | ClientError::ConnectTimeout { .. }
-                if state.reached.contains(address) =>
-            {
-                ClientError::Lost(Box::new(error))
+    fn open<'a>(
+        &'a self,
+        address: &'a Address,
+    ) -> BoxFuture<'a, Result<Arc<Connection>, ClientError>> {
+        Box::pin(async move {
+            let open = self
+                .state
+                .lock()
+                .connections
+                .get(address)
+                .filter(|connection| connection.is_usable())
+                .cloned();
+            if let Some(connection) = open {
+                return Ok(connection);
             }
-            other => other,
-        })?);
-        state.silent.remove(address);
-        state.reached.insert(address.clone());
-        // Another task may have connected at the same time. The later connection is kept; the other
-        // one is closed after its last use.
-        state
-            .connections
-            .insert(address.clone(), connection.clone());
-        Ok(connection)
+            self.state.lock().forget_unusable();
+            let opened = connect(address, &self.options).await;
+            if let Ok(connection) = &opened {
+                self.compare_cluster_id(address, connection).await?;
+            }
+            let mut state = self.state.lock();
+            let connection = Arc::new(opened.map_err(|error| match error {
+                ClientError::Connect { .. } | ClientError::ConnectTimeout { .. }
+                    if state.reached.contains(address) =>
+                {
+                    ClientError::Lost(Box::new(error))
+                }
+                other => other,
+            })?);
+            state.silent.remove(address);
+            state.reached.insert(address.clone());
+            // Another task may have connected at the same time. The later connection is kept; the other
+            // one is closed after its last use.
+            state
+                .connections
+                .insert(address.clone(), connection.clone());
+            Ok(connection)
+        })
     }
 
     async fn compare_cluster_id(

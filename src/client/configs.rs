@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
@@ -17,6 +18,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::cluster::Client;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_network::connection::ClientError;
 
@@ -183,42 +185,44 @@ impl ConfigEntry {
 
 impl Client {
     /// Returns all keys of a resource, in the broker's order.
-    pub async fn describe_configs(
-        &self,
-        resource: &ConfigResource,
+    pub fn describe_configs<'a>(
+        &'a self,
+        resource: &'a ConfigResource,
         documentation: bool,
-    ) -> Result<Vec<ConfigEntry>, ClientError> {
-        let (resource_type, name) = resource.wire();
-        let row = DescribeConfigsResource::default()
-            .with_resource_type(resource_type)
-            .with_resource_name(StrBytes::from_string(name))
-            .with_configuration_keys(None);
-        // Only the broker itself knows its own configuration.
-        let connection = match resource {
-            ConfigResource::Broker(id) | ConfigResource::BrokerLogger(id) => {
-                self.broker(*id).await?
+    ) -> BoxFuture<'a, Result<Vec<ConfigEntry>, ClientError>> {
+        Box::pin(async move {
+            let (resource_type, name) = resource.wire();
+            let row = DescribeConfigsResource::default()
+                .with_resource_type(resource_type)
+                .with_resource_name(StrBytes::from_string(name))
+                .with_configuration_keys(None);
+            // Only the broker itself knows its own configuration.
+            let connection = match resource {
+                ConfigResource::Broker(id) | ConfigResource::BrokerLogger(id) => {
+                    self.broker(*id).await?
+                }
+                _ => self.any().await?,
+            };
+            let version = connection.version_of::<DescribeConfigsRequest>()?;
+            let request = DescribeConfigsRequest::default()
+                .with_resources(vec![row])
+                .with_include_synonyms(true)
+                .with_include_documentation(documentation && version >= 3);
+            let response = connection.send_version(&request, version).await?;
+            let missing = || ClientError::Incomplete {
+                api: "DescribeConfigs",
+                missing: resource.describe(),
+            };
+            let result = response.results.into_iter().next().ok_or_else(missing)?;
+            match result.error_code.err() {
+                Some(code) => Err(ClientError::refused_with(
+                    resource.describe(),
+                    code,
+                    result.error_message.as_deref(),
+                )),
+                None => Ok(result.configs.into_iter().map(ConfigEntry::new).collect()),
             }
-            _ => self.any().await?,
-        };
-        let version = connection.version_of::<DescribeConfigsRequest>()?;
-        let request = DescribeConfigsRequest::default()
-            .with_resources(vec![row])
-            .with_include_synonyms(true)
-            .with_include_documentation(documentation && version >= 3);
-        let response = connection.send_version(&request, version).await?;
-        let missing = || ClientError::Incomplete {
-            api: "DescribeConfigs",
-            missing: resource.describe(),
-        };
-        let result = response.results.into_iter().next().ok_or_else(missing)?;
-        match result.error_code.err() {
-            Some(code) => Err(ClientError::refused_with(
-                resource.describe(),
-                code,
-                result.error_message.as_deref(),
-            )),
-            None => Ok(result.configs.into_iter().map(ConfigEntry::new).collect()),
-        }
+        })
     }
 
     /// Returns all keys of each topic, without synonyms.
@@ -259,7 +263,7 @@ impl Client {
             };
             (name, entries)
         };
-        Ok(response.results.into_iter().map(entries).collect())
+        Ok(response.results.into_iter().map(entries).cold_collect())
     }
 
     /// Returns one key of each topic that the broker describes.
@@ -281,7 +285,11 @@ impl Client {
             let entry = result.configs.into_iter().next()?;
             Some((result.resource_name.to_string(), ConfigEntry::new(entry)))
         };
-        Ok(response.results.into_iter().filter_map(entry).collect())
+        Ok(response
+            .results
+            .into_iter()
+            .filter_map(entry)
+            .cold_collect())
     }
 
     /// Changes some keys of a resource. The other keys stay the same.

@@ -1,5 +1,6 @@
 //! Asks a node for its connections.
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 
 use crate::Client;
@@ -12,29 +13,31 @@ use klamm_protocol::peer::VERSION;
 
 impl Client {
     /// `None` for Kafka and for older versions of klamm, which have no such request.
-    pub async fn connections(
+    pub fn connections(
         &self,
         node: BrokerId,
-    ) -> Result<Option<OpenConnections>, ClientError> {
-        let broker = self.broker(node).await?;
-        let levels = broker.versions().supported_features.get(KLAMM_VERSION);
-        if levels.is_none_or(|it| it.max < SINCE_LEVEL) {
-            return Ok(None);
-        }
-        let response = broker
-            .send_version(&DescribeConnectionsRequest {}, VERSION)
-            .await?;
-        if let Some(code) = response.error_code.err() {
-            return Err(ClientError::refused(
-                format!("the connections of node {node}"),
-                code,
-            ));
-        }
-        let rows = response.connections.into_iter();
-        Ok(Some(OpenConnections {
-            broker: node,
-            total: response.total.max(0) as usize,
-            connections: rows.filter_map(DescribedConnection::parse).collect(),
-        }))
+    ) -> BoxFuture<'_, Result<Option<OpenConnections>, ClientError>> {
+        Box::pin(async move {
+            let broker = self.broker(node).await?;
+            let levels = broker.versions().supported_features.get(KLAMM_VERSION);
+            if levels.is_none_or(|it| it.max < SINCE_LEVEL) {
+                return Ok(None);
+            }
+            let response = broker
+                .send_version(&DescribeConnectionsRequest {}, VERSION)
+                .await?;
+            if let Some(code) = response.error_code.err() {
+                return Err(ClientError::refused(
+                    format!("the connections of node {node}"),
+                    code,
+                ));
+            }
+            let rows = response.connections.into_iter();
+            Ok(Some(OpenConnections {
+                broker: node,
+                total: response.total.max(0) as usize,
+                connections: rows.filter_map(DescribedConnection::parse).collect(),
+            }))
+        })
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::FindCoordinatorRequest;
 use kafka_protocol::protocol::StrBytes;
@@ -72,11 +73,11 @@ impl Client {
         .await
     }
 
-    async fn find_coordinator(
-        &self,
-        what: Coordinated<'_>,
-    ) -> Result<Arc<Connection>, ClientError> {
-        self.joined_broker(self.coordinator_id(what).await?).await
+    fn find_coordinator<'a>(
+        &'a self,
+        what: Coordinated<'a>,
+    ) -> BoxFuture<'a, Result<Arc<Connection>, ClientError>> {
+        Box::pin(async move { self.joined_broker(self.coordinator_id(what).await?).await })
     }
 
     /// The broker that coordinates `what`. Makes a single attempt.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -25,41 +26,44 @@ const ITERATIONS: i32 = 8192;
 pub type Mechanisms = Vec<(ScramMechanism, i32)>;
 
 /// The users with credentials; all of them if `names` is `None`. Missing users are left out.
-pub async fn users(
-    client: &Client,
-    names: Option<&[String]>,
-) -> Result<BTreeMap<String, Mechanisms>, ClientError> {
-    let name = |name: &String| UserName::default().with_name(StrBytes::from_string(name.clone()));
-    if names.is_some_and(<[String]>::is_empty) {
-        return Ok(BTreeMap::new());
-    }
-    // No names mean all users. For null, Kafka 4.4.0 sends no response to a client without the right.
-    let names = names.unwrap_or_default().iter().map(name);
-    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(names.collect()));
-    let response = client.retrying(|| client.send_any(&request)).await?;
-    let failed = |subject: String, code: i16, message: Option<&str>| {
-        let code = ErrorCode::try_from_code(code)?;
-        Some(ClientError::refused_with(subject, code, message))
-    };
-    let message = response.error_message.as_deref();
-    if let Some(error) = failed("users".into(), response.error_code, message) {
-        return Err(error);
-    }
-    let mut users = BTreeMap::new();
-    for row in response.results {
-        let message = row.error_message.as_deref();
-        match failed(format!("user {}", &*row.user), row.error_code, message) {
-            Some(error) if error.code() == Some(ErrorCode::ResourceNotFound) => continue,
-            Some(error) => return Err(error),
-            None => {}
+pub fn users<'a>(
+    client: &'a Client,
+    names: Option<&'a [String]>,
+) -> BoxFuture<'a, Result<BTreeMap<String, Mechanisms>, ClientError>> {
+    Box::pin(async move {
+        let name =
+            |name: &String| UserName::default().with_name(StrBytes::from_string(name.clone()));
+        if names.is_some_and(<[String]>::is_empty) {
+            return Ok(BTreeMap::new());
         }
-        let known = row
-            .credential_infos
-            .iter()
-            .filter_map(|info| Some((ScramMechanism::from_code(info.mechanism)?, info.iterations)));
-        users.insert(row.user.to_string(), known.collect());
-    }
-    Ok(users)
+        // No names mean all users. For null, Kafka 4.4.0 sends no response to a client without the right.
+        let names = names.unwrap_or_default().iter().map(name);
+        let request =
+            DescribeUserScramCredentialsRequest::default().with_users(Some(names.collect()));
+        let response = client.retrying(|| client.send_any(&request)).await?;
+        let failed = |subject: String, code: i16, message: Option<&str>| {
+            let code = ErrorCode::try_from_code(code)?;
+            Some(ClientError::refused_with(subject, code, message))
+        };
+        let message = response.error_message.as_deref();
+        if let Some(error) = failed("users".into(), response.error_code, message) {
+            return Err(error);
+        }
+        let mut users = BTreeMap::new();
+        for row in response.results {
+            let message = row.error_message.as_deref();
+            match failed(format!("user {}", &*row.user), row.error_code, message) {
+                Some(error) if error.code() == Some(ErrorCode::ResourceNotFound) => continue,
+                Some(error) => return Err(error),
+                None => {}
+            }
+            let known = row.credential_infos.iter().filter_map(|info| {
+                Some((ScramMechanism::from_code(info.mechanism)?, info.iterations))
+            });
+            users.insert(row.user.to_string(), known.collect());
+        }
+        Ok(users)
+    })
 }
 
 /// A random salt for SCRAM.

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use crate::Client;
 use crate::status::facts::waiting_nodes;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::{Address, ClientError, Connection};
@@ -51,7 +52,13 @@ pub struct Gaps {
 
 impl Gaps {
     pub fn nodes(&self) -> Vec<BrokerId> {
-        Vec::from_iter(BTreeSet::from_iter(self.nodes.values().flatten().copied()))
+        Vec::from_iter(
+            self.nodes
+                .values()
+                .flatten()
+                .copied()
+                .cold_collect::<BTreeSet<_>>(),
+        )
     }
 
     /// `note` gets each gap with the names of its nodes.

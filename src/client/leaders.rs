@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::time::timeout;
 
 use super::cluster::{Client, Topics};
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_network::connection::Connection;
@@ -38,7 +39,7 @@ impl Client {
             .iter()
             .map(|(partition, _)| &*partition.topic)
             .collect();
-        names.sort_unstable();
+        names.cold_sort();
         names.dedup();
         let metadata = self.metadata(Topics::Named(&names), false).await?;
         let (mut led, mut lost) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
@@ -63,19 +64,24 @@ impl Client {
     }
 
     /// The brokers to which no connection can be opened soon, each with the reason.
-    pub async fn unreachable(&self, brokers: &[BrokerId]) -> Vec<(BrokerId, ClientError)> {
-        let attempts = brokers.iter().map(|&id| async move {
-            let error = match timeout(CONNECTING, self.broker(id)).await {
-                Ok(connection) => connection.err()?,
-                Err(_) => ClientError::refused_with(
-                    format!("broker {id}"),
-                    ErrorCode::BrokerNotAvailable,
-                    Some("it does not answer at its advertised address"),
-                ),
-            };
-            Some((id, error))
-        });
-        join_all(attempts).await.into_iter().flatten().collect()
+    pub fn unreachable<'a>(
+        &'a self,
+        brokers: &'a [BrokerId],
+    ) -> BoxFuture<'a, Vec<(BrokerId, ClientError)>> {
+        Box::pin(async move {
+            let attempts = brokers.iter().map(|&id| async move {
+                let error = match timeout(CONNECTING, self.broker(id)).await {
+                    Ok(connection) => connection.err()?,
+                    Err(_) => ClientError::refused_with(
+                        format!("broker {id}"),
+                        ErrorCode::BrokerNotAvailable,
+                        Some("it does not answer at its advertised address"),
+                    ),
+                };
+                Some((id, error))
+            });
+            join_all(attempts).await.into_iter().flatten().collect()
+        })
     }
 
     /// Sends a request to the leader of each partition. Retriable errors are retried until the

@@ -1,5 +1,6 @@
 //! The log directories of brokers, with the sizes of their replicas.
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -7,6 +8,7 @@ use serde::Serialize;
 
 use super::cluster::Client;
 use super::problem::Problem;
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::supplement::{DescribeLogDirsResponse, FullDisk};
@@ -53,18 +55,20 @@ impl Dir {
 }
 
 /// The directories of a broker, with the replicas of these topics, or with all.
-pub async fn dirs_of(
+pub fn dirs_of(
     client: &Client,
     broker: BrokerId,
     topics: Option<Vec<DescribableLogDirTopic>>,
-) -> Result<Vec<Dir>, ClientError> {
-    let request = DescribeLogDirsRequest::default().with_topics(topics);
-    let response = client.broker(broker).await?.send(&request).await?;
-    if let Some(code) = response.response.error_code.err() {
-        let subject = format!("the log directories of broker {broker}");
-        return Err(ClientError::refused(subject, code));
-    }
-    Ok(dirs(broker, response))
+) -> BoxFuture<'_, Result<Vec<Dir>, ClientError>> {
+    Box::pin(async move {
+        let request = DescribeLogDirsRequest::default().with_topics(topics);
+        let response = client.broker(broker).await?.send(&request).await?;
+        if let Some(code) = response.response.error_code.err() {
+            let subject = format!("the log directories of broker {broker}");
+            return Err(ClientError::refused(subject, code));
+        }
+        Ok(dirs(broker, response))
+    })
 }
 
 fn dirs(broker: BrokerId, answer: DescribeLogDirsResponse) -> Vec<Dir> {
@@ -92,7 +96,7 @@ fn dirs(broker: BrokerId, answer: DescribeLogDirsResponse) -> Vec<Dir> {
                 })
             });
             let mut partitions: Vec<Replica> = replicas.collect();
-            partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+            partitions.cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
             Dir {
                 broker,
                 total_bytes: known(result.total_bytes),

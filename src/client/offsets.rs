@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
@@ -15,6 +16,7 @@ use super::cluster::{Client, topic_name};
 use super::leaders::PerPartition;
 use super::metadata::Topic;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_network::connection::Connection;
@@ -68,35 +70,39 @@ pub struct FoundOffset {
 
 impl Client {
     /// Looks up one offset per partition at the partitions' leaders.
-    pub async fn list_offsets(
+    pub fn list_offsets(
         &self,
         wanted: Vec<(TopicPartition, OffsetSpec)>,
         isolation: IsolationLevel,
-    ) -> Result<PerPartition<FoundOffset>, ClientError> {
-        self.ask_leaders(wanted, async |connection, wanted| {
-            ask(connection, wanted, isolation).await
+    ) -> BoxFuture<'_, Result<PerPartition<FoundOffset>, ClientError>> {
+        Box::pin(async move {
+            self.ask_leaders(wanted, async |connection, wanted| {
+                ask(connection, wanted, isolation).await
+            })
+            .await
         })
-        .await
     }
 
     /// The same for an overview, which does not wait for a topic that is being restored. Its partitions fail with
     /// POLICY_VIOLATION.
-    pub(crate) async fn list_available_offsets(
+    pub(crate) fn list_available_offsets(
         &self,
         wanted: Vec<(TopicPartition, OffsetSpec)>,
-    ) -> Result<PerPartition<FoundOffset>, ClientError> {
-        let began = Instant::now();
-        self.ask_leaders(wanted, async |connection, wanted| {
-            let mut found = ask(connection, wanted, IsolationLevel::ReadUncommitted).await?;
-            if began.elapsed() > NEW_LEADER_PATIENCE {
-                let lasting = found
-                    .values_mut()
-                    .filter(|it| **it == Err(ErrorCode::OffsetNotAvailable));
-                lasting.for_each(|it| *it = Err(ErrorCode::PolicyViolation));
-            }
-            Ok(found)
+    ) -> BoxFuture<'_, Result<PerPartition<FoundOffset>, ClientError>> {
+        Box::pin(async move {
+            let began = Instant::now();
+            self.ask_leaders(wanted, async |connection, wanted| {
+                let mut found = ask(connection, wanted, IsolationLevel::ReadUncommitted).await?;
+                if began.elapsed() > NEW_LEADER_PATIENCE {
+                    let lasting = found
+                        .values_mut()
+                        .filter(|it| **it == Err(ErrorCode::OffsetNotAvailable));
+                    lasting.for_each(|it| *it = Err(ErrorCode::PolicyViolation));
+                }
+                Ok(found)
+            })
+            .await
         })
-        .await
     }
 
     /// Asks the leaders of a topic's partitions for their log end offsets, which include records that
@@ -129,7 +135,7 @@ async fn ask_for_log_ends(
     };
     let Ok(version) = connection.version_of::<OffsetForLeaderEpochRequest>() else {
         let unknown = |(partition, ())| (partition, Ok(found(-1)));
-        return Ok(wanted.into_iter().map(unknown).collect());
+        return Ok(wanted.into_iter().map(unknown).cold_collect());
     };
     let rows = wanted.iter().map(|(partition, ())| {
         let known = topic.partitions.get(partition.partition as usize);
@@ -152,7 +158,7 @@ async fn ask_for_log_ends(
         let answer = row.error_code.err().map_or(Ok(found(row.end_offset)), Err);
         (TopicPartition::new(&*topic.name, row.partition), answer)
     });
-    Ok(answers.collect())
+    Ok(answers.cold_collect())
 }
 
 async fn ask(

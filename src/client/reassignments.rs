@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use super::cluster::{Client, Topics, topic_name};
 use super::metadata::{ClusterMetadata, Topic};
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_network::connection::ClientError;
 
@@ -103,7 +104,7 @@ impl Client {
                 (partition, reassignment)
             })
         });
-        Ok(partitions.collect())
+        Ok(partitions.cold_collect())
     }
 
     /// Fills in the replicas that reassignments add and remove, so that they do not make a partition

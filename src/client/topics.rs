@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{
@@ -20,6 +21,7 @@ use crate::PerPartition;
 use crate::cluster::{Client, topic_name};
 use crate::problem::outcome;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::coordinator_topics;
 use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_base::own_topics::{self, Loss};
@@ -132,13 +134,15 @@ impl Client {
         Ok(topics.iter().map(result).collect())
     }
 
-    pub async fn create_topic(
-        &self,
-        topic: &NewTopic,
+    pub fn create_topic<'a>(
+        &'a self,
+        topic: &'a NewTopic,
         validate_only: bool,
-    ) -> Result<Created, ClientError> {
-        let one = std::slice::from_ref(topic);
-        self.create_topics(one, validate_only).await?.remove(0)
+    ) -> BoxFuture<'a, Result<Created, ClientError>> {
+        Box::pin(async move {
+            let one = std::slice::from_ref(topic);
+            self.create_topics(one, validate_only).await?.remove(0)
+        })
     }
 
     /// Increases the number of partitions of a topic to `count`.
@@ -221,7 +225,7 @@ impl Client {
             });
             (partition, result)
         };
-        Ok(answers.into_iter().map(explained).collect())
+        Ok(answers.into_iter().map(explained).cold_collect())
     }
 
     /// The checks that come before any record is deleted.
@@ -243,14 +247,14 @@ impl Client {
     async fn refused_as_compacted(&self, answers: &PerPartition<Offset>) -> BTreeSet<String> {
         let refused = answers.iter();
         let refused = refused.filter(|it| *it.1 == Err(ErrorCode::PolicyViolation));
-        let names: BTreeSet<&str> = refused.map(|it| &*it.0.topic).collect();
+        let names: BTreeSet<&str> = refused.map(|it| &*it.0.topic).cold_collect();
         if names.is_empty() {
             return BTreeSet::new();
         }
         let policies = self.describe_key("cleanup.policy", names.into_iter()).await;
         let mut policies = policies.unwrap_or_default();
         policies.retain(|_, entry| entry.value.as_deref() == Some("compact"));
-        policies.into_keys().collect()
+        policies.into_keys().cold_collect()
     }
 
     /// The value of `schema.registry.topic`. It is the default for Kafka, and for a user who sees neither the

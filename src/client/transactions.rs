@@ -24,6 +24,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::cluster::{Client, Topics, topic_name};
 use super::coordinator::Coordinated;
 use super::leaders::PerPartition;
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_network::connection::Connection;
@@ -138,7 +139,7 @@ impl Client {
             Ok(listed)
         });
         let mut listed: Vec<_> = try_join_all(lists).await?.into_iter().flatten().collect();
-        listed.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+        listed.cold_sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
         listed.dedup_by(|a, b| a.transactional_id == b.transactional_id);
         Ok(listed)
     }

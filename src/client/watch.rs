@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use super::cluster::{Client, Topics};
 use super::name::NameOrPattern;
+use klamm_base::cold::ColdCollect;
 use klamm_base::own_topics;
 use klamm_network::connection::ClientError;
 
@@ -98,7 +99,7 @@ impl Client {
             .filter(|topic| !topic.partitions.is_empty() && is_chosen(&topic.name, topic.internal));
         Ok(existing
             .map(|topic| (topic.name, topic.partitions.len() as i32))
-            .collect())
+            .cold_collect())
     }
 }
 

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use crate::state::{Console, required};
 use crate::topics::partitions_of;
+use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::TopicPartition;
 use klamm_base::lag::Age;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
@@ -85,7 +86,11 @@ pub async fn describe(console: Arc<Console>, request: Request) -> Result<Respons
     });
     let mut all = group.summary(&console, diagnosis.as_ref());
     all["members"] = members.collect();
-    let topics = BTreeSet::from_iter(group.rows.iter().map(|row| row.topic.clone()));
+    let topics = group
+        .rows
+        .iter()
+        .map(|row| row.topic.clone())
+        .cold_collect::<BTreeSet<_>>();
     group
         .add_unread_partitions(caller.client(), &topics)
         .await?;
@@ -179,7 +184,11 @@ impl Group {
         }
         let names = Vec::from_iter(topics.iter().map(String::as_str));
         let metadata = client.metadata(Topics::Named(&names), false).await?;
-        let listed = BTreeSet::from_iter(self.rows.iter().map(partition_of));
+        let listed = self
+            .rows
+            .iter()
+            .map(partition_of)
+            .cold_collect::<BTreeSet<_>>();
         let all = metadata.topics.values().flat_map(partitions_of);
         let others = Vec::from_iter(all.filter(|it| !listed.contains(it)));
         if others.is_empty() {
@@ -195,7 +204,7 @@ impl Group {
             ..Progress::default()
         }));
         self.rows
-            .sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+            .cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         Ok(())
     }
 
@@ -225,7 +234,7 @@ impl Group {
             "topics": topics,
             "offline": offline,
             "oldest_unread": ShownAge::of(ages.values().copied().fold(Age::NoRecord, Age::oldest)),
-            "ages": BTreeMap::from_iter(ages.iter().map(|(topic, age)| (topic, ShownAge::of(*age)))),
+            "ages": ages.iter().map(|(topic, age)| (topic, ShownAge::of(*age))).cold_collect::<BTreeMap<_, _>>(),
             "stuck_ms": stuck,
             "at": console.now(),
         })

@@ -21,6 +21,7 @@ use crate::copy::{Ends, Question, Writer};
 use crate::source::{self, SourceError};
 use crate::{Links, Running};
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, Offset, TopicId};
 use klamm_base::metadata::links::MirrorState;
 use klamm_broker::links::{Forward, ForwardedBatch, StoredAtSource};
@@ -249,7 +250,7 @@ impl Forwarder {
             .filter(|it| !self.topics.contains_key(&it.topic_id()));
         let unknown: BTreeMap<TopicId, &str> = unknown
             .map(|it| (it.topic_id(), &*it.name().topic))
-            .collect();
+            .cold_collect();
         if unknown.is_empty() {
             return Ok(());
         }

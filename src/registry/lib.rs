@@ -17,6 +17,8 @@ mod validation;
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
+
 use self::decide::draft::Submission;
 use self::decide::find::{self, LATEST};
 use self::decide::register::register;
@@ -68,74 +70,82 @@ impl Registry {
     }
 
     /// `subject` selects the context, as the parameter of `GET /schemas/ids/{id}` does.
-    pub async fn schema(
-        &self,
-        caller: &Caller,
+    pub fn schema<'a>(
+        &'a self,
+        caller: &'a Caller,
         id: SchemaId,
-        subject: Option<&str>,
-    ) -> Result<Parsed, Error> {
-        let hint = qualified(subject.unwrap_or_default());
-        let work = move |scene: &Scene| parsed(scene, find::by_id(scene, id, &hint)?);
-        let found = self.service.run(&caller.session, Need::Any, Arc::new(work));
-        Ok(found.await?.parsed)
+        subject: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Parsed, Error>> {
+        Box::pin(async move {
+            let hint = qualified(subject.unwrap_or_default());
+            let work = move |scene: &Scene| parsed(scene, find::by_id(scene, id, &hint)?);
+            let found = self.service.run(&caller.session, Need::Any, Arc::new(work));
+            Ok(found.await?.parsed)
+        })
     }
 
     /// The latest version if `version` is `None`.
-    pub async fn version(
-        &self,
-        caller: &Caller,
-        subject: &str,
+    pub fn version<'a>(
+        &'a self,
+        caller: &'a Caller,
+        subject: &'a str,
         version: Option<i32>,
-    ) -> Result<ParsedVersion, Error> {
-        let (subject, number) = (qualified(subject), version.unwrap_or(LATEST));
-        let work =
-            move |scene: &Scene| parsed(scene, find::version(scene, &subject, number, false)?);
-        self.service
-            .run(&caller.session, Need::Recent, Arc::new(work))
-            .await
+    ) -> BoxFuture<'a, Result<ParsedVersion, Error>> {
+        Box::pin(async move {
+            let (subject, number) = (qualified(subject), version.unwrap_or(LATEST));
+            let work =
+                move |scene: &Scene| parsed(scene, find::version(scene, &subject, number, false)?);
+            self.service
+                .run(&caller.session, Need::Recent, Arc::new(work))
+                .await
+        })
     }
 
     /// The version under which a subject has the schema with this id.
-    pub async fn version_of(
-        &self,
-        caller: &Caller,
-        subject: &str,
+    pub fn version_of<'a>(
+        &'a self,
+        caller: &'a Caller,
+        subject: &'a str,
         id: i32,
-    ) -> Result<ParsedVersion, Error> {
-        let name = qualified(subject);
-        let work = move |scene: &Scene| {
-            let (state, subject) = (scene.state, scene.subject(Read, &name)?);
-            let found = find::with_id_in(state, &subject, id).filter(|it| !it.is_deleted);
-            let missing = || find::missing(state, &subject, false, errors::no_id(&id));
-            parsed(scene, found.ok_or_else(missing)?)
-        };
-        self.service
-            .run(&caller.session, Need::Recent, Arc::new(work))
-            .await
+    ) -> BoxFuture<'a, Result<ParsedVersion, Error>> {
+        Box::pin(async move {
+            let name = qualified(subject);
+            let work = move |scene: &Scene| {
+                let (state, subject) = (scene.state, scene.subject(Read, &name)?);
+                let found = find::with_id_in(state, &subject, id).filter(|it| !it.is_deleted);
+                let missing = || find::missing(state, &subject, false, errors::no_id(&id));
+                parsed(scene, found.ok_or_else(missing)?)
+            };
+            self.service
+                .run(&caller.session, Need::Recent, Arc::new(work))
+                .await
+        })
     }
 
     /// Registers a schema without references, or finds it. Fast if the subject has this text already.
-    pub async fn register(
-        &self,
-        caller: &Caller,
-        subject: &str,
+    pub fn register<'a>(
+        &'a self,
+        caller: &'a Caller,
+        subject: &'a str,
         format: Format,
-        text: &str,
-    ) -> Result<ParsedVersion, Error> {
-        let (subject, mut sent) = (qualified(subject), Submission::default());
-        (sent.definition.format, sent.definition.text) = (format, text.into());
-        if !sent.has_text() {
-            return Err(Error::new(errors::INVALID_SCHEMA, "Empty schema"));
-        }
-        let work = move |scene: &Scene| {
-            scene.take_thread_for(sent.definition.text.len())?;
-            let decision = register(scene, &subject, &sent, false)?;
-            let answer = parsed(scene, &decision.answer)?.answer;
-            Ok(decision.with(answer))
-        };
-        self.service
-            .run(&caller.session, Need::Recent, Arc::new(work))
-            .await
+        text: &'a str,
+    ) -> BoxFuture<'a, Result<ParsedVersion, Error>> {
+        Box::pin(async move {
+            let (subject, mut sent) = (qualified(subject), Submission::default());
+            (sent.definition.format, sent.definition.text) = (format, text.into());
+            if !sent.has_text() {
+                return Err(Error::new(errors::INVALID_SCHEMA, "Empty schema"));
+            }
+            let work = move |scene: &Scene| {
+                scene.take_thread_for(sent.definition.text.len())?;
+                let decision = register(scene, &subject, &sent, false)?;
+                let answer = parsed(scene, &decision.answer)?.answer;
+                Ok(decision.with(answer))
+            };
+            self.service
+                .run(&caller.session, Need::Recent, Arc::new(work))
+                .await
+        })
     }
 }
 

@@ -9,6 +9,7 @@ use super::def::tls::{ClientAuth, TlsConfig};
 use super::listener_keys::{MECHANISMS, prefix_of};
 use super::listeners::Protocol;
 use super::settings::Settings;
+use crate::cold::ColdCollect;
 
 /// How clients of one listener connect.
 #[derive(Clone, Debug, PartialEq)]
@@ -48,7 +49,7 @@ impl ListenerSecurity {
                 .into_iter()
                 .filter(has_own)
                 .map(|mechanism| (mechanism, sasl(Some(mechanism))))
-                .collect(),
+                .cold_collect(),
         }
     }
 

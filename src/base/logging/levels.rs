@@ -13,6 +13,7 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::{Context, Layer};
 
 use super::names;
+use crate::cold::{ColdCollect, ColdSort};
 
 /// The top logger, with Kafka's name.
 pub const ROOT: &str = "root";
@@ -151,7 +152,7 @@ impl Default for Levels {
         let own = LIBRARIES
             .iter()
             .map(|(name, level)| ((*name).to_owned(), *level))
-            .collect();
+            .cold_collect();
         Levels {
             root: LogLevel::Info,
             own,
@@ -210,7 +211,7 @@ impl Levels {
             .chain(self.own.keys().cloned())
             .chain(["klamm".into()])
             .collect();
-        names.sort_unstable();
+        names.cold_sort();
         names.dedup();
         let root = (ROOT.to_owned(), self.root);
         let others = names.into_iter().map(|name| {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::wire::{DecodeError, Reader, Writer};
+use crate::cold::ColdCollect;
 use crate::ids::{Offset, TimestampMs, TopicId};
 
 /// The tag of an empty field.
@@ -40,7 +41,7 @@ impl TopicRestore {
     #[must_use]
     pub fn at_beginning(&self) -> Self {
         Self {
-            pending: (0..self.ends.len() as i32).collect(),
+            pending: (0..self.ends.len() as i32).cold_collect(),
             has_offsets: false,
             ..self.clone()
         }

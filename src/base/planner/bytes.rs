@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::layout::Layout;
+use crate::cold::ColdSort;
 
 #[derive(Clone, Copy)]
 pub struct Limits {
@@ -47,7 +48,7 @@ pub fn even_out(layout: &mut Layout, limits: Limits) -> bool {
     let mut has_changed = false;
     loop {
         let bytes = |host: usize| layout.hosts[host].bytes;
-        order.sort_by_key(|host| (bytes(*host), *host));
+        order.cold_sort_by_key(|host| (bytes(*host), *host));
         let pair_of = |&heavy: &usize| {
             let mut lighter = order
                 .iter()
@@ -202,7 +203,7 @@ fn movable_by_size(layout: &Layout, held: &[usize], from: usize, to: usize) -> V
         .copied()
         .filter(|p| layout.may_move(*p, from, to));
     let mut movable: Vec<usize> = movable.collect();
-    movable.sort_unstable_by_key(|p| (layout.partitions[*p].bytes, *p));
+    movable.cold_sort_by_key(|p| (layout.partitions[*p].bytes, *p));
     movable.dedup();
     movable
 }

@@ -6,6 +6,8 @@
 //! | begins the work again, with a concern | [`Restarts`], inside a vital task | work that can load its state again |
 //! | ends one connection or request | [`spawn_isolated`], [`catching`] | work on a client's input |
 //! | becomes that of the caller | [`blocking`], [`Subtasks`], [`wait_for_task`], [`ThreadHandle::run`] | parts of any of these |
+//!
+//! They erase the type of the work, because tokio compiles its tasks once for each type (decision 29).
 
 mod disk_mutex;
 mod own_thread;
@@ -17,7 +19,8 @@ pub mod workers;
 use std::thread;
 use std::{io, process};
 
-use futures_util::future::join_all;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::task::JoinHandle;
 use tokio::task::coop::unconstrained;
 use tracing::error;
@@ -36,8 +39,13 @@ pub fn spawn_vital<T: Send + 'static>(
     name: &'static str,
     task: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
-    // Without the box, the task would have room for this future twice.
-    let task = Box::pin(task);
+    spawn_boxed_vital(name, Box::pin(task))
+}
+
+fn spawn_boxed_vital<T: Send + 'static>(
+    name: &'static str,
+    task: BoxFuture<'static, T>,
+) -> JoinHandle<T> {
     tokio::spawn(async move {
         let running = catching(async {
             panic_point(name);
@@ -52,7 +60,7 @@ pub fn spawn_vital<T: Send + 'static>(
 pub fn spawn_isolated<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {
-    tokio::spawn(task)
+    tokio::spawn(task.boxed())
 }
 
 /// Spawns a thread that the broker needs; see [`spawn_vital`].
@@ -60,7 +68,13 @@ pub fn spawn_vital_thread<T: Send + 'static>(
     name: &str,
     run: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<thread::JoinHandle<T>> {
-    let name = name.to_owned();
+    spawn_boxed_thread(name.to_owned(), Box::new(run))
+}
+
+fn spawn_boxed_thread<T: Send + 'static>(
+    name: String,
+    run: Box<dyn FnOnce() -> T + Send>,
+) -> io::Result<thread::JoinHandle<T>> {
     let thread = thread::Builder::new().name(name.clone());
     thread.spawn(move || catching_now(run).unwrap_or_else(|Panicked| end_process(&name)))
 }

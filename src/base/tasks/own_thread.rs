@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::io;
 
+use futures_util::FutureExt;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -51,7 +52,7 @@ impl ThreadHandle {
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         let mut task = JoinSet::new();
-        task.spawn_on(work, &self.0);
+        task.spawn_on(work.boxed(), &self.0);
         pass_on(task.join_next().await?)
     }
 }

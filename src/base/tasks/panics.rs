@@ -4,6 +4,7 @@ use std::any::Any;
 use std::future::pending;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use tokio::task::{JoinError, JoinSet};
 
@@ -33,13 +34,23 @@ pub fn catching_now<T>(work: impl FnOnce() -> T) -> Result<T, Panicked> {
 pub fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = T> + Send + 'static {
-    let running = tokio::task::spawn_blocking(|| in_pool(work));
+    let running = start_blocking(Box::new(move || Box::new(work())));
     async {
+        let done = running.await.downcast();
+        *done.expect("the work has returned this type")
+    }
+}
+
+type Anything = Box<dyn Any + Send>;
+
+fn start_blocking(work: Box<dyn FnOnce() -> Anything + Send>) -> BoxFuture<'static, Anything> {
+    let running = tokio::task::spawn_blocking(|| in_pool(work));
+    Box::pin(async {
         match pass_on(running.await) {
             Some(done) => done,
             None => pending().await,
         }
-    }
+    })
 }
 
 /// Runs work on the runtime, for a thread that may block. Its panic becomes that of the caller. `None` if
@@ -48,7 +59,7 @@ pub fn wait_for_task<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {
     let runtime = tokio::runtime::Handle::current();
-    pass_on(runtime.block_on(runtime.spawn(work)))
+    pass_on(runtime.block_on(runtime.spawn(work.boxed())))
 }
 
 /// Tasks that end when their owner drops them. A panic becomes that of the owner when it takes the result.
@@ -62,7 +73,7 @@ impl<T> Default for Subtasks<T> {
 
 impl<T: Send + 'static> Subtasks<T> {
     pub fn start(&mut self, task: impl Future<Output = T> + Send + 'static) {
-        self.0.spawn(task);
+        self.0.spawn(task.boxed());
     }
 
     pub fn count(&self) -> usize {

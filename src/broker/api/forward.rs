@@ -4,13 +4,18 @@
 //! request sees it. Kafka does not guarantee this. Responses without a top-level error code return
 //! an error of the whole request in each element.
 
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{self, Poll, ready};
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout, timeout_at};
+use futures_util::future::BoxFuture;
+use tokio::time::{Instant, timeout_at};
 
 use super::audit::UNRECORDED;
-use super::reply::Reply;
+use super::reply::{Pending, Reply};
 use super::session::Context;
+use crate::Broker;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_controller::ControllerHandle;
@@ -35,16 +40,15 @@ pub fn ask<D, R, T>(
 ) -> Reply<T>
 where
     D: Future<Output = Result<R, ApiError>> + Send + 'static,
-    R: Send,
+    R: Send + 'static,
+    T: 'static,
 {
     if let Err(code) = cx.check_api() {
         return Reply::Now(respond(Err(code.into())));
     }
     let answer = question(cx.broker().controller.clone());
-    Reply::later(async move {
-        let answer = timeout(Duration::from_millis(FORWARD_TIMEOUT_MS as u64), answer).await;
-        respond(answer.unwrap_or_else(|_| Err(ErrorCode::RequestTimedOut.into())))
-    })
+    let deadline = Instant::now() + Duration::from_millis(FORWARD_TIMEOUT_MS as u64);
+    Reply::later(respond_by(deadline, None, Box::pin(answer), respond))
 }
 
 /// Forwards a change to the controller and converts its result to a response. Returns an error if
@@ -58,31 +62,63 @@ pub fn mutate<D, R, T>(
 ) -> Reply<T>
 where
     D: Future<Output = Result<R, ApiError>> + Send + 'static,
-    R: Send,
+    R: Send + 'static,
+    T: 'static,
 {
-    if let Err(code) = cx.session.check_recorded() {
-        return Reply::Now(respond(Err(ApiError::new(code, UNRECORDED))));
-    }
-    if let Err(code) = cx.check_api() {
-        return Reply::Now(respond(Err(code.into())));
-    }
-    if let Err(error) = ApiError::check_limit(cx.header.body_len, CHANGE_MAX_BYTES, "bytes") {
-        return Reply::Now(respond(Err(error)));
-    }
+    let deadline = match admit_change(cx, timeout_ms) {
+        Ok(deadline) => deadline,
+        Err(error) => return Reply::Now(respond(Err(error))),
+    };
+    let decision = Box::pin(decide(cx.session.controller()));
+    Reply::alone(respond_by(
+        deadline,
+        Some(cx.broker().clone()),
+        decision,
+        respond,
+    ))
+}
+
+/// Returns the deadline of the change.
+fn admit_change(cx: &Context, timeout_ms: i32) -> Result<Instant, ApiError> {
+    cx.session
+        .check_recorded()
+        .map_err(|code| ApiError::new(code, UNRECORDED))?;
+    cx.check_api()?;
+    ApiError::check_limit(cx.header.body_len, CHANGE_MAX_BYTES, "bytes")?;
     if timeout_ms <= 0 {
-        return Reply::Now(respond(Err(ErrorCode::RequestTimedOut.into())));
+        return Err(ErrorCode::RequestTimedOut.into());
     }
-    let broker = cx.broker().clone();
-    let deadline = Instant::now() + Duration::from_millis(timeout_ms as u64).max(LEAST_TIMEOUT);
-    let decision = decide(cx.session.controller());
-    Reply::alone(async move {
-        let decided = timeout_at(deadline, decision)
-            .await
-            .unwrap_or_else(|_| Err(ErrorCode::RequestTimedOut.into()));
-        if decided.is_ok() {
+    Ok(Instant::now() + Duration::from_millis(timeout_ms as u64).max(LEAST_TIMEOUT))
+}
+
+/// `applier` is the broker that should apply a change before the response.
+async fn respond_by<R: Send, T>(
+    deadline: Instant,
+    applier: Option<Arc<Broker>>,
+    mut answer: Pending<Result<R, ApiError>>,
+    respond: impl FnOnce(Result<R, ApiError>) -> T,
+) -> T {
+    let mut result = Err(ErrorCode::RequestTimedOut.into());
+    let mut poll = |cx: &mut task::Context<'_>| {
+        result = ready!(answer.as_mut().poll(cx));
+        Poll::Ready(result.is_ok())
+    };
+    wait(deadline, applier, &mut poll).await;
+    respond(result)
+}
+
+/// `poll` returns whether the controller has accepted the request. This is not generic, so that it is compiled once.
+fn wait<'a>(
+    deadline: Instant,
+    applier: Option<Arc<Broker>>,
+    poll: &'a mut (dyn FnMut(&mut task::Context<'_>) -> Poll<bool> + Send),
+) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        if timeout_at(deadline, poll_fn(poll)).await == Ok(true)
+            && let Some(broker) = applier
+        {
             // The change is decided. Report success even if this broker is slow to apply it.
             let _ = timeout_at(deadline, broker.catch_up()).await;
         }
-        respond(decided)
     })
 }

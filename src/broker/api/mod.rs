@@ -38,11 +38,12 @@ pub mod topic;
 pub mod transaction;
 mod waiting_memory;
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
-use kafka_protocol::messages::ProduceRequest;
+use kafka_protocol::messages::{FetchRequest, ProduceRequest};
 use kafka_protocol::protocol::HeaderVersion;
 use tracing::error;
 
@@ -112,64 +113,85 @@ fn run<R: Served>(
     let mut charge = Charge::begin(session, header, bytes);
     let request = match klamm_protocol::decode_request::<R>(version, body) {
         Ok(request) => request,
-        Err(e) => {
-            session.report_closing(Closing::UnreadableRequest, "it sent a malformed request");
-            return Handled::Close(format!(
-                "malformed request (api key {}, version {version}): {e}",
-                R::KEY
-            ));
-        }
+        Err(error) => return malformed(session, R::KEY, version, &error),
     };
     let watched = Watched::new(session, request.subject());
     let reply = request.handle(&Context { session, header });
     charge.handled();
-    let correlation_id = header.correlation_id;
-    match reply {
-        Reply::Now(response) => answer::<R>(&charge, correlation_id, version, response, outbox)
-            .inspect(|answered| watched.answered(answered.error_code))
-            .map_or_else(Handled::Close, Handled::Done),
-        Reply::Later(_) | Reply::Detached(_) | Reply::Alone(_) | Reply::Postponed(_) => {
-            let is_produce = R::KEY == ProduceRequest::KEY;
-            let memory = WaitingMemory::new(session, reserved, bytes, is_produce, &reply);
-            wait::<R>(charge, watched, header, reply, memory)
-        }
-        Reply::Silent => Handled::Done(unanswered(&charge)),
-        Reply::Close(reason) => Handled::Close(reason.into()),
+    let request = InProgress {
+        session,
+        header,
+        reserved,
+        bytes,
+        charge,
+        watched,
+    };
+    if const { R::KEY == ProduceRequest::KEY || R::KEY == FetchRequest::KEY } {
+        request.complete::<R>(reply, outbox)
+    } else {
+        request.complete::<AnyApi>(reply.map(erased::<R>), outbox)
     }
 }
 
-fn wait<R: Served>(
+/// A request whose handler has run.
+struct InProgress<'a> {
+    session: &'a Arc<Session>,
+    header: &'a RequestHeader,
+    reserved: Option<Reserved>,
+    bytes: usize,
     charge: Charge,
     watched: Watched,
-    header: &RequestHeader,
-    mut reply: Reply<R::Response>,
-    mut memory: WaitingMemory,
-) -> Handled {
-    // Not in the future, which runs only when the earlier responses are complete.
-    if let Err(reason) = memory.follow(&reply) {
-        return Handled::Close(reason.into());
-    }
-    let alone = charge.exceeds_quota() || !matches!(reply, Reply::Later(_) | Reply::Detached(_));
-    let (correlation_id, version) = (header.correlation_id, header.api.version);
-    let future = Box::pin(async move {
-        let mut outbox = Outbox::default();
-        let response = loop {
-            reply = match reply {
-                Reply::Now(response) => break response,
-                Reply::Later(response) | Reply::Detached(response) | Reply::Alone(response) => {
-                    break response.await;
-                }
-                Reply::Postponed(reply) => reply.await,
-                Reply::Silent => return Ok((outbox, unanswered(&charge))),
-                Reply::Close(reason) => return Err(reason.into()),
+}
+
+impl InProgress<'_> {
+    fn complete<A: Answers>(self, mut reply: Reply<A::Response>, outbox: &mut Outbox) -> Handled {
+        let Self {
+            session,
+            header,
+            reserved,
+            bytes,
+            charge,
+            watched,
+        } = self;
+        let (correlation_id, version) = (header.correlation_id, header.api.version);
+        match reply {
+            Reply::Now(response) => {
+                return A::answer(response, &charge, correlation_id, version, outbox)
+                    .inspect(|answered| watched.answered(answered.error_code))
+                    .map_or_else(Handled::Close, Handled::Done);
+            }
+            Reply::Silent => return Handled::Done(unanswered(&charge)),
+            Reply::Close(reason) => return Handled::Close(reason.into()),
+            Reply::Later(_) | Reply::Detached(_) | Reply::Alone(_) | Reply::Postponed(_) => {}
+        }
+        let is_produce = header.api.key == ProduceRequest::KEY;
+        let mut memory = WaitingMemory::new(session, reserved, bytes, is_produce, &reply);
+        // Not in the future, which runs only when the earlier responses are complete.
+        if let Err(reason) = memory.follow(&reply) {
+            return Handled::Close(reason.into());
+        }
+        let alone =
+            charge.exceeds_quota() || !matches!(reply, Reply::Later(_) | Reply::Detached(_));
+        let future = Box::pin(async move {
+            let mut outbox = Outbox::default();
+            let response = loop {
+                reply = match reply {
+                    Reply::Now(response) => break response,
+                    Reply::Later(response) | Reply::Detached(response) | Reply::Alone(response) => {
+                        break response.await;
+                    }
+                    Reply::Postponed(reply) => reply.await,
+                    Reply::Silent => return Ok((outbox, unanswered(&charge))),
+                    Reply::Close(reason) => return Err(reason.into()),
+                };
+                memory.follow(&reply)?;
             };
-            memory.follow(&reply)?;
-        };
-        let answered = answer::<R>(&charge, correlation_id, version, response, &mut outbox)?;
-        watched.answered(answered.error_code);
-        Ok((outbox, answered))
-    });
-    Handled::Waiting { future, alone }
+            let answered = A::answer(response, &charge, correlation_id, version, &mut outbox)?;
+            watched.answered(answered.error_code);
+            Ok((outbox, answered))
+        });
+        Handled::Waiting { future, alone }
+    }
 }
 
 fn unanswered(charge: &Charge) -> Answered {
@@ -179,19 +201,63 @@ fn unanswered(charge: &Charge) -> Answered {
     }
 }
 
-/// Charges a request to the client, and encodes its response.
-fn answer<R: Served>(
-    charge: &Charge,
-    correlation_id: i32,
-    version: i16,
-    mut response: R::Response,
-    outbox: &mut Outbox,
-) -> Result<Answered, String> {
-    let mute = charge.answer::<R>(&mut response);
-    encode::<R>(correlation_id, version, &response, outbox)?;
-    Ok(Answered {
-        error_code: response.first_error(),
-        mute,
+/// Completes the responses of one API, or of any.
+trait Answers {
+    type Response: Send + 'static;
+
+    /// Charges a request to the client, and encodes its response.
+    fn answer(
+        response: Self::Response,
+        charge: &Charge,
+        correlation_id: i32,
+        version: i16,
+        outbox: &mut Outbox,
+    ) -> Result<Answered, String>;
+}
+
+impl<R: Served> Answers for R {
+    type Response = R::Response;
+
+    #[inline]
+    fn answer(
+        mut response: R::Response,
+        charge: &Charge,
+        correlation_id: i32,
+        version: i16,
+        outbox: &mut Outbox,
+    ) -> Result<Answered, String> {
+        let mute = charge.answer(R::KEY, response.throttle_time_ms());
+        encode::<R>(correlation_id, version, &response, outbox)?;
+        Ok(Answered {
+            error_code: response.first_error(),
+            mute,
+        })
+    }
+}
+
+/// Its responses cost an allocation more, but the code that waits for them is compiled only once (decision 29).
+struct AnyApi;
+
+type AnyResponse =
+    Box<dyn FnOnce(&Charge, i32, i16, &mut Outbox) -> Result<Answered, String> + Send>;
+
+impl Answers for AnyApi {
+    type Response = AnyResponse;
+
+    fn answer(
+        response: AnyResponse,
+        charge: &Charge,
+        correlation_id: i32,
+        version: i16,
+        outbox: &mut Outbox,
+    ) -> Result<Answered, String> {
+        response(charge, correlation_id, version, outbox)
+    }
+}
+
+fn erased<R: Served>(response: R::Response) -> AnyResponse {
+    Box::new(move |charge, correlation_id, version, outbox| {
+        R::answer(response, charge, correlation_id, version, outbox)
     })
 }
 
@@ -203,17 +269,11 @@ pub fn encode<R: Served>(
     response: &R::Response,
     outbox: &mut Outbox,
 ) -> Result<(), String> {
-    outbox.frame(|outbox| {
-        outbox.put_i32(correlation_id);
-        if R::Response::header_version(version) >= 1 {
-            outbox.put_u8(0);
-        }
+    let has_tags = R::Response::header_version(version) >= 1;
+    frame(correlation_id, has_tags, outbox, &mut |outbox| {
         R::each_slice(response, &mut |slice| outbox.expect(slice));
-        klamm_protocol::encode_response(response, version, outbox).map_err(|e| {
-            let what = std::any::type_name::<R::Response>();
-            error!(response = what, version, error = %e, "a response could not be encoded; please report this");
-            format!("{what} version {version} could not be encoded: {e}")
-        })?;
+        klamm_protocol::encode_response(response, version, outbox)
+            .map_err(|error| not_encoded(std::any::type_name::<R::Response>(), version, &error))?;
         let mut is_lost = false;
         R::each_slice(response, &mut |slice| is_lost |= disk::is_lost(slice));
         if is_lost {
@@ -221,4 +281,34 @@ pub fn encode<R: Served>(
         }
         Ok(())
     })
+}
+
+#[inline(never)]
+fn frame(
+    correlation_id: i32,
+    has_tags: bool,
+    outbox: &mut Outbox,
+    body: &mut dyn FnMut(&mut Outbox) -> Result<(), String>,
+) -> Result<(), String> {
+    outbox.frame(|outbox| {
+        outbox.put_i32(correlation_id);
+        if has_tags {
+            outbox.put_u8(0);
+        }
+        body(outbox)
+    })
+}
+
+#[cold]
+fn not_encoded(what: &str, version: i16, error: &dyn Display) -> String {
+    error!(response = what, version, %error, "a response could not be encoded; please report this");
+    format!("{what} version {version} could not be encoded: {error}")
+}
+
+#[cold]
+fn malformed(session: &Session, key: i16, version: i16, error: &dyn Display) -> Handled {
+    session.report_closing(Closing::UnreadableRequest, "it sent a malformed request");
+    Handled::Close(format!(
+        "malformed request (api key {key}, version {version}): {error}"
+    ))
 }

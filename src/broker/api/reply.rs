@@ -5,6 +5,7 @@
 //! request order.
 
 use std::pin::Pin;
+use std::task::{Context, Poll};
 
 /// The waiting phase. It owns all its data.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -36,5 +37,38 @@ impl<T> Reply<T> {
 
     pub fn alone(future: impl Future<Output = T> + Send + 'static) -> Self {
         Reply::Alone(Box::pin(future))
+    }
+}
+
+impl<T: 'static> Reply<T> {
+    pub(super) fn map<U: 'static>(self, convert: fn(T) -> U) -> Reply<U> {
+        let later = |pending: Pending<T>| -> Pending<U> { Box::pin(Mapped { pending, convert }) };
+        match self {
+            Reply::Now(response) => Reply::Now(convert(response)),
+            Reply::Later(pending) => Reply::Later(later(pending)),
+            Reply::Detached(pending) => Reply::Detached(later(pending)),
+            Reply::Alone(pending) => Reply::Alone(later(pending)),
+            Reply::Postponed(pending) => {
+                let convert = move |reply: Self| reply.map(convert);
+                Reply::Postponed(Box::pin(Mapped { pending, convert }))
+            }
+            Reply::Silent => Reply::Silent,
+            Reply::Close(reason) => Reply::Close(reason),
+        }
+    }
+}
+
+/// Much less code than an `async` block, which matters for a hundred APIs.
+struct Mapped<T, F> {
+    pending: Pending<T>,
+    convert: F,
+}
+
+impl<T, U, F: Fn(T) -> U + Unpin> Future for Mapped<T, F> {
+    type Output = U;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<U> {
+        let polled = self.pending.as_mut().poll(cx);
+        polled.map(&self.convert)
     }
 }

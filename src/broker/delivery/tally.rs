@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::unaccepted::Reason;
 use klamm_protocol::share_state::Unaccepted;
@@ -68,7 +69,7 @@ impl Tally {
                 last_time: now,
                 last_offset: ended.last_offset,
             });
-            self.written.sort_by_key(|count| count.reason);
+            self.written.cold_sort_by_key(|count| count.reason);
         }
         self.written.clone()
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicId};
 use klamm_base::time::Mono;
 use klamm_coordinator::group::record::owned;
@@ -181,7 +182,9 @@ impl Fetchers {
         wanted: impl Iterator<Item = PartitionId>,
         now: Mono,
     ) -> BTreeMap<PartitionId, Vec<ReaderFacts>> {
-        let mut found = BTreeMap::from_iter(wanted.map(|id| (id, Vec::new())));
+        let mut found = wanted
+            .map(|id| (id, Vec::new()))
+            .cold_collect::<BTreeMap<_, _>>();
         if found.is_empty() {
             return found;
         }

@@ -9,6 +9,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 
 use crate::Broker;
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, Offset, TopicId};
 use klamm_protocol::doctor::{
     FindUnreadRequest, FindUnreadResponse, LogFacts, SINCE_LEVEL, WantedPartition,
@@ -50,7 +51,7 @@ impl Broker {
                     Some(registration) if registration.isr.contains(&self.id) => self.id,
                     _ => continue,
                 };
-                question.offsets.sort_unstable();
+                question.offsets.cold_sort();
                 question.offsets.dedup();
                 let mut wanted = WantedPartition {
                     partition: *number,

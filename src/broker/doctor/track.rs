@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::habits::{Habits, PATIENCE, Progress};
 use super::members::{Beginning, Reading, own_readers};
 use super::stopping::Stopping;
+use klamm_base::cold::ColdCollect;
 use klamm_base::findings::ClientName;
 use klamm_base::ids::{Offset, TimestampMs, TopicId};
 use klamm_base::lag::{Age, lag};
@@ -253,7 +254,10 @@ fn align<T, W, K: Ord>(
     new: impl Fn(&W) -> T,
 ) {
     if !items.iter().map(&key).eq(wanted.iter().map(&wanted_key)) {
-        let mut old = BTreeMap::from_iter(items.drain(..).map(|it| (key(&it), it)));
+        let mut old = items
+            .drain(..)
+            .map(|it| (key(&it), it))
+            .cold_collect::<BTreeMap<_, _>>();
         *items = wanted
             .iter()
             .map(|it| old.remove(&wanted_key(it)).unwrap_or_else(|| new(it)))

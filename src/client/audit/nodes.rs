@@ -10,6 +10,7 @@ use crate::Client;
 use crate::every_node::{NodeResponse, ask_every_node};
 use crate::times::shown;
 use klamm_base::audit::topic::SINCE_LEVEL;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::words::plural;
 use klamm_network::connection::ClientError;
@@ -74,7 +75,7 @@ impl Nodes {
                 sleep(PAUSE).await;
                 continue;
             }
-            let silent = BTreeSet::from_iter(unanswered.nodes());
+            let silent = unanswered.nodes().cold_collect::<BTreeSet<_>>();
             problems.extend(unanswered.notes(|_, nodes| {
                 format!("There is no answer from {nodes}, so the latest records can be missing.")
             }));

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
@@ -58,28 +59,30 @@ impl Position {
 impl Client {
     /// The partitions whose logs were truncated below these positions, each with the position up to which
     /// its log has the records that were read.
-    pub async fn truncations(
+    pub fn truncations(
         &self,
         mut positions: Vec<(TopicPartition, Position)>,
-    ) -> Result<BTreeMap<TopicPartition, Position>, ClientError> {
-        positions.retain(|(_, position)| position.epoch != NO_LEADER_EPOCH);
-        let mut truncated = BTreeMap::new();
-        if positions.is_empty() {
-            return Ok(truncated);
-        }
-        let mut ends = self.ask_leaders(positions.clone(), ask_for_ends).await?;
-        for (partition, position) in positions {
-            let end = ends
-                .remove(&partition)
-                .expect("each partition has an answer");
-            let end =
-                end.map_err(|code| ClientError::refused(format!("partition {partition}"), code))?;
-            // The end is negative if the leader does not know the epoch.
-            if (0..position.offset).contains(&end.offset) {
-                truncated.insert(partition, end);
+    ) -> BoxFuture<'_, Result<BTreeMap<TopicPartition, Position>, ClientError>> {
+        Box::pin(async move {
+            positions.retain(|(_, position)| position.epoch != NO_LEADER_EPOCH);
+            let mut truncated = BTreeMap::new();
+            if positions.is_empty() {
+                return Ok(truncated);
             }
-        }
-        Ok(truncated)
+            let mut ends = self.ask_leaders(positions.clone(), ask_for_ends).await?;
+            for (partition, position) in positions {
+                let end = ends
+                    .remove(&partition)
+                    .expect("each partition has an answer");
+                let end = end
+                    .map_err(|code| ClientError::refused(format!("partition {partition}"), code))?;
+                // The end is negative if the leader does not know the epoch.
+                if (0..position.offset).contains(&end.offset) {
+                    truncated.insert(partition, end);
+                }
+            }
+            Ok(truncated)
+        })
     }
 }
 

@@ -10,6 +10,7 @@ mod schedules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use tokio::time::timeout;
 
@@ -25,6 +26,7 @@ use crate::log_dirs::dirs_of;
 use crate::offsets::OffsetSpec;
 use crate::topics::HIGH_WATERMARK;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_base::time::Clock;
 use klamm_network::connection::ClientError;
@@ -38,33 +40,42 @@ const SOON_MS: i64 = 300_000;
 type Cuts = BTreeMap<TopicPartition, Option<Offset>>;
 
 impl Client {
-    pub async fn loss_of_topics(&self, topics: &[&str]) -> Loss {
-        in_time(async {
-            let partitions = self.partitions_of(topics).await?.into_iter();
-            self.count(partitions.map(|it| (it, Some(Offset::MAX))).collect())
-                .await
+    pub fn loss_of_topics<'a>(&'a self, topics: &'a [&'a str]) -> BoxFuture<'a, Loss> {
+        Box::pin(async move {
+            in_time(async {
+                let partitions = self.partitions_of(topics).await?.into_iter();
+                self.count(partitions.map(|it| (it, Some(Offset::MAX))).cold_collect())
+                    .await
+            })
+            .await
         })
-        .await
     }
 
     /// For DeleteRecords with these offsets.
-    pub async fn loss_of_records(&self, before: &[(TopicPartition, Offset)]) -> Loss {
-        let cuts = before.iter().map(|(partition, offset)| match *offset {
-            HIGH_WATERMARK => (partition.clone(), Some(Offset::MAX)),
-            offset => (partition.clone(), Some(offset)),
-        });
-        in_time(self.count(cuts.collect())).await
+    pub fn loss_of_records<'a>(
+        &'a self,
+        before: &'a [(TopicPartition, Offset)],
+    ) -> BoxFuture<'a, Loss> {
+        Box::pin(async move {
+            let cuts = before.iter().map(|(partition, offset)| match *offset {
+                HIGH_WATERMARK => (partition.clone(), Some(Offset::MAX)),
+                offset => (partition.clone(), Some(offset)),
+            });
+            in_time(self.count(cuts.cold_collect())).await
+        })
     }
 
-    pub async fn loss_of_changes(
-        &self,
-        resource: &ConfigResource,
-        changes: &[ConfigChange],
-    ) -> Loss {
-        if !changes.iter().any(retention::is_concerned) {
-            return Loss::default();
-        }
-        in_time(self.count_changes(resource, changes)).await
+    pub fn loss_of_changes<'a>(
+        &'a self,
+        resource: &'a ConfigResource,
+        changes: &'a [ConfigChange],
+    ) -> BoxFuture<'a, Loss> {
+        Box::pin(async move {
+            if !changes.iter().any(retention::is_concerned) {
+                return Loss::default();
+            }
+            in_time(self.count_changes(resource, changes)).await
+        })
     }
 
     /// Says so if retention can delete a new record with this timestamp at once.
@@ -97,7 +108,10 @@ impl Client {
         if !loss.deletes_records() {
             return Ok(loss);
         }
-        let topics = BTreeSet::from_iter(cuts.keys().map(|it| &*it.topic));
+        let topics = cuts
+            .keys()
+            .map(|it| &*it.topic)
+            .cold_collect::<BTreeSet<_>>();
         let delayed = self.with_delays(&Vec::from_iter(topics)).await;
         let deleted = cuts.iter().map(|(partition, cut)| {
             let offsets = |log: &Bounds| log.earliest..log.latest.min(cut.unwrap_or(Offset::MAX));
@@ -174,7 +188,7 @@ impl Client {
             let offsets = bounds.get(&partition).map(|log| log.earliest..log.latest);
             (partition, offsets)
         });
-        self.count_jobs(&concerned.collect()).await
+        self.count_jobs(&concerned.cold_collect()).await
     }
 
     async fn count_tightened(

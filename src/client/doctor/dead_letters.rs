@@ -15,6 +15,7 @@ use crate::cluster::Topics;
 use crate::offsets::IsolationLevel;
 use crate::redrive::{Newest, Redrive, RedriveError, RedriveOptions};
 use crate::words::{argument, duration, plural};
+use klamm_base::cold::ColdCollect;
 use klamm_base::findings::{Finding, Kind, Severity};
 use klamm_base::ids::{TimestampMs, TopicPartition};
 use klamm_protocol::doctor::DeadLetterQueue;
@@ -69,7 +70,9 @@ impl Diagnosis {
         )
         .await?;
         let with_new = firsts.iter().filter(|(_, offset)| **offset >= 0);
-        let with_new = BTreeSet::from_iter(with_new.map(|(it, _)| &*it.topic));
+        let with_new = with_new
+            .map(|(it, _)| &*it.topic)
+            .cold_collect::<BTreeSet<_>>();
         for queue in queues
             .iter()
             .filter(|it| with_new.contains(it.topic.as_str()))

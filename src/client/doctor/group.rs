@@ -8,6 +8,7 @@ use crate::Client;
 use crate::coordinator::Coordinated;
 use crate::every_node::ask_node;
 use crate::group::lag::Progress;
+use klamm_base::cold::ColdCollect;
 use klamm_base::findings::Filter;
 use klamm_base::ids::TopicPartition;
 use klamm_base::lag::Age;
@@ -61,7 +62,7 @@ impl Client {
         let mut report = diagnosis.into_report();
         report.shorten();
         Some(GroupDiagnosis {
-            waiting: waiting.collect(),
+            waiting: waiting.cold_collect(),
             findings: report.findings,
         })
     }

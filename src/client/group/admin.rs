@@ -15,6 +15,7 @@ use super::group_id;
 use crate::cluster::{Client, Topics, topic_name};
 use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::TopicPartition;
 use klamm_network::connection::ClientError;
 use klamm_protocol::supplement::DeleteGroupsResponse;
@@ -60,7 +61,7 @@ impl Client {
                 group_type: listed.group_type.to_string(),
             })
             .collect();
-        groups.sort_by(|a, b| a.group.cmp(&b.group));
+        groups.cold_sort_by(|a, b| a.group.cmp(&b.group));
         groups.dedup_by(|a, b| a.group == b.group);
         Ok(groups)
     }

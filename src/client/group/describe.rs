@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
     DescribeGroupsResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
@@ -13,6 +14,7 @@ use super::{group_id, protocol};
 use crate::cluster::Client;
 use crate::coordinator::Coordinated;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::TopicPartition;
 use klamm_network::connection::ClientError;
 use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
@@ -58,34 +60,39 @@ impl GroupDescription {
 
 impl Client {
     /// Each type of group has its own API.
-    pub async fn describe_group(&self, group: &str) -> Result<GroupDescription, ClientError> {
-        let found = |result: Result<GroupDescription, ClientError>| match &result {
-            // The group has another type, or the broker does not know this one.
-            Err(ClientError::Version { .. }) => None,
-            Err(error)
-                if matches!(
-                    error.code(),
-                    Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)
-                ) =>
-            {
-                None
+    pub fn describe_group<'a>(
+        &'a self,
+        group: &'a str,
+    ) -> BoxFuture<'a, Result<GroupDescription, ClientError>> {
+        Box::pin(async move {
+            let found = |result: Result<GroupDescription, ClientError>| match &result {
+                // The group has another type, or the broker does not know this one.
+                Err(ClientError::Version { .. }) => None,
+                Err(error)
+                    if matches!(
+                        error.code(),
+                        Some(ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)
+                    ) =>
+                {
+                    None
+                }
+                _ => Some(result),
+            };
+            if let Some(result) = found(self.describe_consumer_group(group).await) {
+                return result;
             }
-            _ => Some(result),
-        };
-        if let Some(result) = found(self.describe_consumer_group(group).await) {
-            return result;
-        }
-        if let Some(result) = found(self.describe_classic_group(group).await) {
-            return result;
-        }
-        if let Some(result) = found(self.describe_share_group(group).await) {
-            return result;
-        }
-        found(self.describe_streams_group(group).await).unwrap_or_else(|| {
-            Err(ClientError::refused(
-                format!("group {group}"),
-                ErrorCode::GroupIdNotFound,
-            ))
+            if let Some(result) = found(self.describe_classic_group(group).await) {
+                return result;
+            }
+            if let Some(result) = found(self.describe_share_group(group).await) {
+                return result;
+            }
+            found(self.describe_streams_group(group).await).unwrap_or_else(|| {
+                Err(ClientError::refused(
+                    format!("group {group}"),
+                    ErrorCode::GroupIdNotFound,
+                ))
+            })
         })
     }
 
@@ -279,7 +286,7 @@ fn consumer_member(member: consumer_group_describe_response::Member) -> GroupMem
                 .map(|partition| TopicPartition::new(&**topic.topic_name, *partition))
         })
         .collect();
-    assignment.sort();
+    assignment.cold_sort();
     GroupMember {
         member_id: member.member_id.to_string(),
         instance_id: member.instance_id.map(|id| id.to_string()),
@@ -301,7 +308,7 @@ fn classic_member(
         Ok(Vec::new())
     };
     let mut assignment = decoded.unwrap_or_default();
-    assignment.sort();
+    assignment.cold_sort();
     GroupMember {
         member_id: member.member_id.to_string(),
         instance_id: member.group_instance_id.map(|id| id.to_string()),

@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::bounds::Bounds;
 use crate::group::describe::GroupMember;
 use crate::group::offsets::CommittedOffset;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::lag::{HeldRecords, lag};
 
@@ -48,7 +49,7 @@ pub fn progress(
                 .iter()
                 .map(move |partition| (partition, member))
         })
-        .collect();
+        .cold_collect();
     partitions(members, committed)
         .iter()
         .map(|partition| {
@@ -84,7 +85,7 @@ pub fn partitions(
         .flat_map(|member| &member.assignment)
         .chain(committed.keys())
         .cloned()
-        .collect()
+        .cold_collect()
 }
 
 /// The total lag of the partitions whose lag is known; `None` if there are none.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -95,92 +96,99 @@ fn with_metadata(offsets: &BTreeMap<TopicPartition, (Offset, String)>) -> Vec<Ro
 
 impl Client {
     /// Returns all committed offsets of `group`.
-    pub async fn committed_offsets(
-        &self,
-        group: &str,
-    ) -> Result<BTreeMap<TopicPartition, CommittedOffset>, ClientError> {
-        let request = |version| {
-            if version >= GROUPS {
-                let group = OffsetFetchRequestGroup::default()
-                    .with_group_id(group_id(group))
-                    .with_topics(None)
-                    .with_member_epoch(-1);
-                OffsetFetchRequest::default().with_groups(vec![group])
-            } else {
-                OffsetFetchRequest::default()
-                    .with_group_id(group_id(group))
-                    .with_topics(None)
-            }
-        };
-        let refused = |code: i16| match code.err() {
-            None => Ok(()),
-            Some(code) => Err(ClientError::refused(
-                format!("offsets of group {group}"),
-                code,
-            )),
-        };
-        let check = |response: &kafka_protocol::messages::OffsetFetchResponse| {
-            refused(response.error_code)?;
-            response
-                .groups
-                .iter()
-                .try_for_each(|group| refused(group.error_code))
-        };
-        let response = self
-            .ask_coordinator::<OffsetFetchRequest>(Coordinated::Group(group), NAMES, request, check)
-            .await?;
-        let mut committed = BTreeMap::new();
-        let mut add = |topic: &str,
-                       partition: i32,
-                       offset: Offset,
-                       leader_epoch,
-                       metadata: Option<StrBytes>,
-                       code: i16| {
-            let partition = TopicPartition::new(topic, partition);
-            if let Some(code) = code.err() {
-                return Err(ClientError::refused(
-                    format!("offset of group {group} in {partition}"),
+    pub fn committed_offsets<'a>(
+        &'a self,
+        group: &'a str,
+    ) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, CommittedOffset>, ClientError>> {
+        Box::pin(async move {
+            let request = |version| {
+                if version >= GROUPS {
+                    let group = OffsetFetchRequestGroup::default()
+                        .with_group_id(group_id(group))
+                        .with_topics(None)
+                        .with_member_epoch(-1);
+                    OffsetFetchRequest::default().with_groups(vec![group])
+                } else {
+                    OffsetFetchRequest::default()
+                        .with_group_id(group_id(group))
+                        .with_topics(None)
+                }
+            };
+            let refused = |code: i16| match code.err() {
+                None => Ok(()),
+                Some(code) => Err(ClientError::refused(
+                    format!("offsets of group {group}"),
                     code,
-                ));
+                )),
+            };
+            let check = |response: &kafka_protocol::messages::OffsetFetchResponse| {
+                refused(response.error_code)?;
+                response
+                    .groups
+                    .iter()
+                    .try_for_each(|group| refused(group.error_code))
+            };
+            let response = self
+                .ask_coordinator::<OffsetFetchRequest>(
+                    Coordinated::Group(group),
+                    NAMES,
+                    request,
+                    check,
+                )
+                .await?;
+            let mut committed = BTreeMap::new();
+            let mut add = |topic: &str,
+                           partition: i32,
+                           offset: Offset,
+                           leader_epoch,
+                           metadata: Option<StrBytes>,
+                           code: i16| {
+                let partition = TopicPartition::new(topic, partition);
+                if let Some(code) = code.err() {
+                    return Err(ClientError::refused(
+                        format!("offset of group {group} in {partition}"),
+                        code,
+                    ));
+                }
+                if offset >= 0 {
+                    let metadata = metadata.map(|text| text.to_string()).unwrap_or_default();
+                    committed.insert(
+                        partition,
+                        CommittedOffset {
+                            offset,
+                            leader_epoch,
+                            metadata,
+                        },
+                    );
+                }
+                Ok(())
+            };
+            for topic in response.groups.into_iter().flat_map(|group| group.topics) {
+                for p in topic.partitions {
+                    add(
+                        &topic.name,
+                        p.partition_index,
+                        p.committed_offset,
+                        p.committed_leader_epoch,
+                        p.metadata,
+                        p.error_code,
+                    )?;
+                }
             }
-            if offset >= 0 {
-                let metadata = metadata.map(|text| text.to_string()).unwrap_or_default();
-                committed.insert(
-                    partition,
-                    CommittedOffset {
-                        offset,
-                        leader_epoch,
-                        metadata,
-                    },
-                );
+            for topic in response.topics {
+                for p in topic.partitions {
+                    add(
+                        &topic.name,
+                        p.partition_index,
+                        p.committed_offset,
+                        p.committed_leader_epoch,
+                        p.metadata,
+                        p.error_code,
+                    )?;
+                }
             }
-            Ok(())
-        };
-        for topic in response.groups.into_iter().flat_map(|group| group.topics) {
-            for p in topic.partitions {
-                add(
-                    &topic.name,
-                    p.partition_index,
-                    p.committed_offset,
-                    p.committed_leader_epoch,
-                    p.metadata,
-                    p.error_code,
-                )?;
-            }
-        }
-        for topic in response.topics {
-            for p in topic.partitions {
-                add(
-                    &topic.name,
-                    p.partition_index,
-                    p.committed_offset,
-                    p.committed_leader_epoch,
-                    p.metadata,
-                    p.error_code,
-                )?;
-            }
-        }
-        Ok(committed)
+            Ok(committed)
+        })
     }
 
     /// Commits offsets of a group. Returns the result for each partition.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::TopicPartition;
 
 /// The protocol type of consumers.
@@ -49,7 +50,7 @@ pub fn decode_subscription(mut bytes: Bytes) -> Result<Vec<String>, Malformed> {
 
 pub fn encode_assignment(partitions: &[TopicPartition]) -> Bytes {
     let mut partitions: Vec<&TopicPartition> = partitions.iter().collect();
-    partitions.sort();
+    partitions.cold_sort();
     let topics: Vec<&[&TopicPartition]> = partitions.chunk_by(|a, b| a.topic == b.topic).collect();
     let mut out = Vec::new();
     out.put_i16(ASSIGNMENT_VERSION);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -18,6 +19,7 @@ use crate::cluster::{Client, topic_name};
 use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::lag::HeldRecords;
 use klamm_base::unaccepted::Totals;
@@ -48,93 +50,100 @@ impl Client {
         Ok(shares.map(|it| it.group).collect())
     }
 
-    pub async fn share_offsets(&self, group: &str) -> Result<ShareOffsets, ClientError> {
-        let request = |_| DescribeShareGroupOffsetsRequest {
-            groups: vec![WantedOffsets {
-                group_id: group_id(group).0,
-                topics: None,
-            }],
-        };
-        let check = |response: &DescribeShareGroupOffsetsResponse| {
-            response.groups.iter().try_for_each(|row| {
-                refused(group, row.error_code, row.error_message.as_deref())?;
-                row.topics
-                    .iter()
-                    .flat_map(|it| &it.partitions)
-                    .try_for_each(|it| refused(group, it.error_code, None))
-            })
-        };
-        let response = self
-            .ask_coordinator(Coordinated::Group(group), i16::MAX, request, check)
-            .await?;
-        let mut offsets = ShareOffsets::default();
-        for topic in response.groups.iter().flat_map(|it| &it.topics) {
-            for row in topic.partitions.iter().filter(|it| it.start_offset >= 0) {
-                let partition = TopicPartition::new(&*topic.topic_name, row.partition_index);
-                offsets
-                    .lags
-                    .extend((row.lag >= 0).then(|| (partition.clone(), row.lag)));
-                if let Some(queue) = &row.queue {
-                    offsets.held.insert(partition.clone(), queue.held());
+    pub fn share_offsets<'a>(
+        &'a self,
+        group: &'a str,
+    ) -> BoxFuture<'a, Result<ShareOffsets, ClientError>> {
+        Box::pin(async move {
+            let request = |_| DescribeShareGroupOffsetsRequest {
+                groups: vec![WantedOffsets {
+                    group_id: group_id(group).0,
+                    topics: None,
+                }],
+            };
+            let check = |response: &DescribeShareGroupOffsetsResponse| {
+                response.groups.iter().try_for_each(|row| {
+                    refused(group, row.error_code, row.error_message.as_deref())?;
+                    row.topics
+                        .iter()
+                        .flat_map(|it| &it.partitions)
+                        .try_for_each(|it| refused(group, it.error_code, None))
+                })
+            };
+            let response = self
+                .ask_coordinator(Coordinated::Group(group), i16::MAX, request, check)
+                .await?;
+            let mut offsets = ShareOffsets::default();
+            for topic in response.groups.iter().flat_map(|it| &it.topics) {
+                for row in topic.partitions.iter().filter(|it| it.start_offset >= 0) {
+                    let partition = TopicPartition::new(&*topic.topic_name, row.partition_index);
+                    offsets
+                        .lags
+                        .extend((row.lag >= 0).then(|| (partition.clone(), row.lag)));
+                    if let Some(queue) = &row.queue {
+                        offsets.held.insert(partition.clone(), queue.held());
+                    }
+                    if !row.unaccepted.is_empty() {
+                        let totals = Unaccepted::totals(&row.unaccepted);
+                        offsets.unaccepted.insert(partition.clone(), totals);
+                    }
+                    offsets.starts.insert(
+                        partition,
+                        CommittedOffset {
+                            offset: row.start_offset,
+                            leader_epoch: row.leader_epoch,
+                            metadata: String::new(),
+                        },
+                    );
                 }
-                if !row.unaccepted.is_empty() {
-                    let totals = Unaccepted::totals(&row.unaccepted);
-                    offsets.unaccepted.insert(partition.clone(), totals);
-                }
-                offsets.starts.insert(
-                    partition,
-                    CommittedOffset {
-                        offset: row.start_offset,
-                        leader_epoch: row.leader_epoch,
-                        metadata: String::new(),
-                    },
-                );
             }
-        }
-        Ok(offsets)
+            Ok(offsets)
+        })
     }
 
-    pub async fn set_share_offsets(
-        &self,
-        group: &str,
-        offsets: &BTreeMap<TopicPartition, Offset>,
-    ) -> Result<PerPartition<()>, ClientError> {
-        let mut topics = BTreeMap::<&str, Vec<_>>::new();
-        for (partition, offset) in offsets {
-            topics.entry(&partition.topic).or_default().push(
-                AlterShareGroupOffsetsRequestPartition::default()
-                    .with_partition_index(partition.partition)
-                    .with_start_offset(*offset),
-            );
-        }
-        let topics = topics.into_iter().map(|(name, rows)| {
-            AlterShareGroupOffsetsRequestTopic::default()
-                .with_topic_name(topic_name(name))
-                .with_partitions(rows)
-        });
-        let request = AlterShareGroupOffsetsRequest::default()
-            .with_group_id(group_id(group))
-            .with_topics(topics.collect());
-        let check = |it: &AlterShareGroupOffsetsResponse| {
-            refused(group, it.error_code, it.error_message.as_deref())
-        };
-        let response = self
-            .ask_coordinator(
-                Coordinated::Group(group),
-                i16::MAX,
-                |_| request.clone(),
-                check,
-            )
-            .await?;
-        let rows = response.responses.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|row| {
-                (
-                    TopicPartition::new(&**topic.topic_name, row.partition_index),
-                    result(row.error_code),
+    pub fn set_share_offsets<'a>(
+        &'a self,
+        group: &'a str,
+        offsets: &'a BTreeMap<TopicPartition, Offset>,
+    ) -> BoxFuture<'a, Result<PerPartition<()>, ClientError>> {
+        Box::pin(async move {
+            let mut topics = BTreeMap::<&str, Vec<_>>::new();
+            for (partition, offset) in offsets {
+                topics.entry(&partition.topic).or_default().push(
+                    AlterShareGroupOffsetsRequestPartition::default()
+                        .with_partition_index(partition.partition)
+                        .with_start_offset(*offset),
+                );
+            }
+            let topics = topics.into_iter().map(|(name, rows)| {
+                AlterShareGroupOffsetsRequestTopic::default()
+                    .with_topic_name(topic_name(name))
+                    .with_partitions(rows)
+            });
+            let request = AlterShareGroupOffsetsRequest::default()
+                .with_group_id(group_id(group))
+                .with_topics(topics.collect());
+            let check = |it: &AlterShareGroupOffsetsResponse| {
+                refused(group, it.error_code, it.error_message.as_deref())
+            };
+            let response = self
+                .ask_coordinator(
+                    Coordinated::Group(group),
+                    i16::MAX,
+                    |_| request.clone(),
+                    check,
                 )
-            })
-        });
-        Ok(rows.collect())
+                .await?;
+            let rows = response.responses.iter().flat_map(|topic| {
+                topic.partitions.iter().map(|row| {
+                    (
+                        TopicPartition::new(&**topic.topic_name, row.partition_index),
+                        result(row.error_code),
+                    )
+                })
+            });
+            Ok(rows.cold_collect())
+        })
     }
 
     /// Deletes the offsets in all partitions of these partitions' topics.
@@ -143,7 +152,7 @@ impl Client {
         group: &str,
         partitions: &[TopicPartition],
     ) -> Result<PerPartition<()>, ClientError> {
-        let names: BTreeSet<&str> = partitions.iter().map(|it| &*it.topic).collect();
+        let names: BTreeSet<&str> = partitions.iter().map(|it| &*it.topic).cold_collect();
         let topics = names.into_iter().map(|name| {
             DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(name))
         });
@@ -167,7 +176,7 @@ impl Client {
                 .filter(|it| *it.topic == **topic.topic_name);
             own.map(|it| (it.clone(), result(topic.error_code)))
         });
-        Ok(rows.collect())
+        Ok(rows.cold_collect())
     }
 }
 

@@ -20,6 +20,7 @@ use crate::coordinator::Coordinated;
 use crate::group::group_id;
 use crate::group::offsets::{GROUPS, NAMES, coordinator_moved};
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, Offset, TopicId};
 use klamm_network::connection::{ClientError, Connection};
 use klamm_protocol::links::COPY_TAG;
@@ -166,7 +167,7 @@ impl Client {
                         let topic = StrBytes::from(at.topic.to_string());
                         ((topic, at.partition), (start.offset, StrBytes::new()))
                     });
-                    all.groups.entry(name.clone()).or_default().offsets = starts.collect();
+                    all.groups.entry(name.clone()).or_default().offsets = starts.cold_collect();
                 }
                 Err(error) => all.fail(name, error),
             }

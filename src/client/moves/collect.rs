@@ -15,6 +15,7 @@ use crate::cluster::{Client, Topics};
 use crate::log_dirs::{Dir, dirs_of};
 use crate::reassignments::Reassignment;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::Roles;
 use klamm_network::connection::ClientError;
@@ -175,5 +176,5 @@ fn waiting(state: &BalanceResponse) -> Moving {
             reassignment,
         )
     });
-    moves.collect()
+    moves.cold_collect()
 }

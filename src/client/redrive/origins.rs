@@ -10,6 +10,7 @@ use crate::offsets::IsolationLevel;
 use crate::producer::partition_for_key;
 use crate::{Client, Consumer};
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicId, TopicPartition};
 use klamm_base::metadata::uuid64;
 use klamm_network::connection::ClientError;
@@ -68,7 +69,11 @@ impl Origins {
     ) -> Result<Self, ClientError> {
         let starts = client.share_offsets(group).await?.starts;
         let mut topics = BTreeMap::new();
-        for name in BTreeSet::from_iter(starts.into_keys().map(|it| it.topic)) {
+        for name in starts
+            .into_keys()
+            .map(|it| it.topic)
+            .cold_collect::<BTreeSet<_>>()
+        {
             let topic = client.topic(&name, false).await?;
             topics.insert(name, (topic.id, topic.partitions.len() as i32));
         }

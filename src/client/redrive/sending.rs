@@ -15,6 +15,7 @@ use crate::producer::accumulator::NewRecord;
 use crate::producer::{Identity, ProducerOptions, init_producer_id};
 use crate::{Client, Producer};
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{ProducerEpoch, ProducerId, TopicPartition};
 use klamm_base::time::Clock;
 use klamm_network::connection::ClientError;
@@ -78,7 +79,11 @@ impl Sender {
             batches.entry(&job.to).or_default().push(job);
         }
         let mut topics = BTreeMap::new();
-        for name in BTreeSet::from_iter(batches.keys().map(|it| &*it.topic)) {
+        for name in batches
+            .keys()
+            .map(|it| &*it.topic)
+            .cold_collect::<BTreeSet<_>>()
+        {
             topics.insert(name, self.client.topic(name, false).await);
         }
         let is_repeated = producer.is_some() && producer != self.last;
@@ -96,7 +101,7 @@ impl Sender {
             }
             result
         });
-        let results: BTreeMap<_, _> = batches.keys().zip(join_all(sending).await).collect();
+        let results: BTreeMap<_, _> = batches.keys().zip(join_all(sending).await).cold_collect();
         jobs.iter().map(|job| results[&&job.to].clone()).collect()
     }
 

@@ -12,6 +12,7 @@ use std::ops::Range;
 
 use serde::Deserialize;
 
+use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::{Offset, TimestampMs};
 
 /// The first fetch of a partition is small, because most pages need only a few of its records.
@@ -116,7 +117,7 @@ impl Page {
         };
         Self {
             order,
-            lanes: spans.iter().map(lane).collect(),
+            lanes: spans.iter().map(lane).cold_collect(),
             held: BTreeMap::new(),
             room: limit,
         }
@@ -144,7 +145,7 @@ impl Page {
     /// The lanes to read next. None if the page is complete.
     pub fn next_lanes(&self, most: usize) -> Vec<Lane> {
         let mut open: Vec<_> = self.open_lanes().collect();
-        open.sort_unstable_by_key(|lane| lane.place(self.order));
+        open.cold_sort_by_key(|lane| lane.place(self.order));
         open.into_iter().take(most).cloned().collect()
     }
 
@@ -198,7 +199,7 @@ impl Page {
             .lanes
             .iter()
             .map(|(id, it)| (*id, it.unread.clone()))
-            .collect();
+            .cold_collect();
         for (place, turned) in self.held.keys().rev() {
             let range = rest
                 .get_mut(&self.partition_at(*place))

@@ -2,6 +2,7 @@
 
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{MetadataImage, Replicas};
 
@@ -22,7 +23,7 @@ pub(crate) fn check_manual_assignment(
         return refuse("an empty replica list.".into());
     }
     let mut sorted = Replicas::from_slice(replicas);
-    sorted.sort_unstable();
+    sorted.cold_sort();
     let mut previous = None;
     for id in &sorted {
         if draft.broker(*id).is_none() {

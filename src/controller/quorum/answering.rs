@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 
 use super::elections::PreVote;
@@ -16,63 +17,71 @@ use klamm_network::peer::Probe;
 pub const PROBE: Duration = Duration::from_millis(200);
 
 impl Shared {
-    pub async fn answer(&self, from: VoterKey, request: Request) -> Result<Response, QuorumError> {
-        self.state.lock().last_request = self.clock.mono();
-        self.check_sender(from, &request)?;
-        match request {
-            // This is no sign of life: a leader without a majority repeats its entries, too.
-            Request::Append(append) => {
-                self.check_entries(from, &append).await?;
-                self.check_demotion(&append)?;
-                let answer = self.raft.append_entries(append).await.map_err(stopped)?;
-                Ok(Response::Appended(answer))
-            }
-            Request::Vote {
-                request,
-                is_handed_over,
-            } => self
-                .vote(from, request, is_handed_over)
-                .await
-                .map(Response::Voted),
-            Request::Snapshot(part) => {
-                if self.contradicts_committed(part.vote, [part.last].into_iter()) {
-                    return Err(self.conflict(from));
+    pub fn answer(
+        &self,
+        from: VoterKey,
+        request: Request,
+    ) -> BoxFuture<'_, Result<Response, QuorumError>> {
+        Box::pin(async move {
+            self.state.lock().last_request = self.clock.mono();
+            self.check_sender(from, &request)?;
+            match request {
+                // This is no sign of life: a leader without a majority repeats its entries, too.
+                Request::Append(append) => {
+                    self.check_entries(from, &append).await?;
+                    self.check_demotion(&append)?;
+                    let answer = self.raft.append_entries(append).await.map_err(stopped)?;
+                    Ok(Response::Appended(answer))
                 }
-                let vote = self
-                    .receiving
-                    .take(&self.raft, self.machine.snapshots(), part)
-                    .await?;
-                Ok(Response::SnapshotStored { vote })
-            }
-            Request::PreVote(pre_vote) => Ok(Response::PreVote {
-                is_granted: self.pre_vote(from, pre_vote).await,
-                witness: Some(self.witness()),
-            }),
-            Request::Heartbeat(heartbeat) => Ok(Response::Heartbeat(self.hear(from, heartbeat))),
-            Request::TakeLead => {
-                let action = {
-                    let mut state = self.state.lock();
-                    match state.is_out() {
-                        true => None,
-                        false => state.elections.take_lead(from, self.clock.mono()),
+                Request::Vote {
+                    request,
+                    is_handed_over,
+                } => self
+                    .vote(from, request, is_handed_over)
+                    .await
+                    .map(Response::Voted),
+                Request::Snapshot(part) => {
+                    if self.contradicts_committed(part.vote, [part.last].into_iter()) {
+                        return Err(self.conflict(from));
                     }
-                };
-                if action.is_some() {
-                    self.campaign(true).await;
+                    let vote = self
+                        .receiving
+                        .take(&self.raft, self.machine.snapshots(), part)
+                        .await?;
+                    Ok(Response::SnapshotStored { vote })
                 }
-                Ok(Response::Done)
-            }
-            Request::Callback => Ok(Response::Callback {
-                has_connected: self.call_back(from).await,
-            }),
-            Request::Report(trouble) => {
-                if self.membership().get_node(&from).is_some() {
-                    let report = (trouble, self.clock.mono());
-                    self.state.lock().reports.insert(from.id, report);
+                Request::PreVote(pre_vote) => Ok(Response::PreVote {
+                    is_granted: self.pre_vote(from, pre_vote).await,
+                    witness: Some(self.witness()),
+                }),
+                Request::Heartbeat(heartbeat) => {
+                    Ok(Response::Heartbeat(self.hear(from, heartbeat)))
                 }
-                Ok(Response::Done)
+                Request::TakeLead => {
+                    let action = {
+                        let mut state = self.state.lock();
+                        match state.is_out() {
+                            true => None,
+                            false => state.elections.take_lead(from, self.clock.mono()),
+                        }
+                    };
+                    if action.is_some() {
+                        self.campaign(true).await;
+                    }
+                    Ok(Response::Done)
+                }
+                Request::Callback => Ok(Response::Callback {
+                    has_connected: self.call_back(from).await,
+                }),
+                Request::Report(trouble) => {
+                    if self.membership().get_node(&from).is_some() {
+                        let report = (trouble, self.clock.mono());
+                        self.state.lock().reports.insert(from.id, report);
+                    }
+                    Ok(Response::Done)
+                }
             }
-        }
+        })
     }
 
     /// Connects to a member at its request. `None` if the result says nothing about its port.

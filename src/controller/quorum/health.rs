@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::raft::VoterKey;
+use klamm_base::cold::ColdSort;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::BrokerId;
 use klamm_base::time::Mono;
@@ -47,7 +48,7 @@ impl Waits {
 /// answer.
 pub fn usual_delay(delays: &[Option<Duration>]) -> Option<Duration> {
     let mut known: Vec<Duration> = delays.iter().flatten().copied().collect();
-    known.sort_unstable();
+    known.cold_sort();
     known.get(delays.len() / 2).copied()
 }
 

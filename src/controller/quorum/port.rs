@@ -15,6 +15,7 @@ use super::members::{Rules, Watch};
 use super::message::{Envelope, Request};
 use super::raft::{VoterKey, VoterNode};
 use super::shared::Shared;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_network::peer::Probe;
 
@@ -67,7 +68,7 @@ impl QuorumPort {
     /// The nodes that may lead, as far as this node knows.
     pub fn possible_leaders(&self) -> BTreeSet<BrokerId> {
         let voters = self.shared.voters().into_iter().flatten();
-        voters.map(|key| key.id).chain(self.leader()).collect()
+        voters.map(|key| key.id).chain(self.leader()).cold_collect()
     }
 
     /// Returns if a majority has confirmed a short time ago that this node leads.
@@ -117,7 +118,7 @@ impl QuorumPort {
     pub fn running_members(&self) -> BTreeSet<VoterKey> {
         let members = self.shared.candidates().into_iter();
         let running = members.filter(|(key, view)| view.is_alive && *key != self.shared.key);
-        running.map(|(key, _)| key).collect()
+        running.map(|(key, _)| key).cold_collect()
     }
 
     /// Whether the other nodes cannot connect to this one, so that it must not lead partitions.
@@ -242,7 +243,7 @@ impl QuorumPort {
         let removed: BTreeSet<VoterKey> = {
             let membership = shared.membership();
             let keys = membership.nodes().map(|(key, _)| *key);
-            keys.filter(|key| key.id == id).collect()
+            keys.filter(|key| key.id == id).cold_collect()
         };
         if removed.is_empty() {
             return Ok(());

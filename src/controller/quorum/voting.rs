@@ -13,6 +13,7 @@ use super::lead::Answers;
 use super::members::{Members, Rules, is_demoted_early};
 use super::raft::{Membership, Meta, VoterKey};
 use super::shared::Shared;
+use klamm_base::cold::ColdCollect;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::events::{Event, Kind};
 use klamm_base::ids::BrokerId;
@@ -86,7 +87,12 @@ impl Shared {
             false => format!("The voters changed from {before:?} to {after:?}, because {cause}."),
         };
         let mut event = Event::new(Kind::VotersChanged, message);
-        event.nodes = Vec::from_iter(BTreeSet::from_iter(before.into_iter().chain(after)));
+        event.nodes = Vec::from_iter(
+            before
+                .into_iter()
+                .chain(after)
+                .cold_collect::<BTreeSet<_>>(),
+        );
         self.sender.links.record(event);
         Ok(())
     }
@@ -134,7 +140,7 @@ impl Shared {
             let alive = self.members().into_iter().filter(|(_, view)| view.is_alive);
             let keys = alive.map(|(key, _)| key);
             keys.filter(|key| *key == self.key || !is_idle(key))
-                .collect()
+                .cold_collect()
         })
     }
 

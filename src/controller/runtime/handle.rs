@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterClientQuotasRequest,
     AlterClientQuotasResponse, AlterConfigsRequest, AlterConfigsResponse,
@@ -71,6 +72,7 @@ pub(super) struct Shared {
     decided: AtomicI64,
 }
 
+// The requests return boxed futures, or each crate that calls one would compile it again (decision 29).
 impl ControllerHandle {
     pub(super) fn new(
         id: BrokerId,
@@ -148,239 +150,248 @@ impl ControllerHandle {
         }
     }
 
-    pub async fn create_topics(
+    pub fn create_topics(
         &self,
         request: CreateTopicsRequest,
-    ) -> Result<CreateTopicsResponse, ApiError> {
-        if let Some(why) = self.shared.peers.recall().objection() {
-            return Err(ApiError::new(ErrorCode::PolicyViolation, why));
-        }
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<CreateTopicsResponse, ApiError>> {
+        Box::pin(async move {
+            if let Some(why) = self.shared.peers.recall().objection() {
+                return Err(ApiError::new(ErrorCode::PolicyViolation, why));
+            }
+            self.ask(request).await
+        })
     }
 
     /// `version` is the API version of the request.
-    pub async fn delete_topics(
+    pub fn delete_topics(
         &self,
         request: DeleteTopicsRequest,
         version: i16,
-    ) -> Result<DeleteTopicsResponse, ApiError> {
-        self.ask_version(request, version).await
+    ) -> BoxFuture<'_, Result<DeleteTopicsResponse, ApiError>> {
+        Box::pin(async move { self.ask_version(request, version).await })
     }
 
-    pub async fn create_partitions(
+    pub fn create_partitions(
         &self,
         request: CreatePartitionsRequest,
-    ) -> Result<CreatePartitionsResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<CreatePartitionsResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn incremental_alter_configs(
+    pub fn incremental_alter_configs(
         &self,
         request: IncrementalAlterConfigsRequest,
-    ) -> Result<IncrementalAlterConfigsResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<IncrementalAlterConfigsResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn alter_configs(
+    pub fn alter_configs(
         &self,
         request: AlterConfigsRequest,
-    ) -> Result<AlterConfigsResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<AlterConfigsResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn elect_leaders(
+    pub fn elect_leaders(
         &self,
         request: ElectLeadersRequest,
-    ) -> Result<ElectLeadersResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<ElectLeadersResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn alter_partition_reassignments(
+    pub fn alter_partition_reassignments(
         &self,
         request: AlterPartitionReassignmentsRequest,
-    ) -> Result<AlterPartitionReassignmentsResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<AlterPartitionReassignmentsResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn balance(&self, request: BalanceRequest) -> Result<BalanceResponse, ApiError> {
-        self.ask(request).await
+    pub fn balance(
+        &self,
+        request: BalanceRequest,
+    ) -> BoxFuture<'_, Result<BalanceResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn change_links(
+    pub fn change_links(
         &self,
         request: ChangeLinksRequest,
-    ) -> Result<ChangeLinksResponse, ApiError> {
-        if let Some(why) = self.shared.peers.recall().objection() {
-            return Err(ApiError::new(ErrorCode::PolicyViolation, why));
-        }
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<ChangeLinksResponse, ApiError>> {
+        Box::pin(async move {
+            if let Some(why) = self.shared.peers.recall().objection() {
+                return Err(ApiError::new(ErrorCode::PolicyViolation, why));
+            }
+            self.ask(request).await
+        })
     }
 
-    pub async fn list_partition_reassignments(
+    pub fn list_partition_reassignments(
         &self,
         request: ListPartitionReassignmentsRequest,
-    ) -> Result<ListPartitionReassignmentsResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<ListPartitionReassignmentsResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
     /// `version` is the API version of the request.
-    pub async fn update_features(
+    pub fn update_features(
         &self,
         request: UpdateFeaturesRequest,
         version: i16,
-    ) -> Result<UpdateFeaturesResponse, ApiError> {
-        self.ask_version(request, version).await
+    ) -> BoxFuture<'_, Result<UpdateFeaturesResponse, ApiError>> {
+        Box::pin(async move { self.ask_version(request, version).await })
     }
 
-    pub async fn describe_quorum(
+    pub fn describe_quorum(
         &self,
         request: DescribeQuorumRequest,
-    ) -> Result<DescribeQuorumResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<DescribeQuorumResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn unregister_broker(
+    pub fn unregister_broker(
         &self,
         request: UnregisterBrokerRequest,
-    ) -> Result<UnregisterBrokerResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<UnregisterBrokerResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn alter_voter(
+    pub fn alter_voter(
         &self,
         request: AlterVoterRequest,
-    ) -> Result<AlterVoterResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<AlterVoterResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn create_acls(
+    pub fn create_acls(
         &self,
         request: CreateAclsRequest,
-    ) -> Result<CreateAclsResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<CreateAclsResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn delete_acls(
+    pub fn delete_acls(
         &self,
         request: DeleteAclsRequest,
-    ) -> Result<DeleteAclsResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<DeleteAclsResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn alter_user_scram_credentials(
+    pub fn alter_user_scram_credentials(
         &self,
         request: AlterUserScramCredentialsRequest,
-    ) -> Result<AlterUserScramCredentialsResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<AlterUserScramCredentialsResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn alter_client_quotas(
+    pub fn alter_client_quotas(
         &self,
         request: AlterClientQuotasRequest,
-    ) -> Result<AlterClientQuotasResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<AlterClientQuotasResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn create_delegation_token(
+    pub fn create_delegation_token(
         &self,
         request: CreateDelegationTokenRequest,
-    ) -> Result<CreateDelegationTokenResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<CreateDelegationTokenResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn renew_delegation_token(
+    pub fn renew_delegation_token(
         &self,
         request: RenewDelegationTokenRequest,
-    ) -> Result<RenewDelegationTokenResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<RenewDelegationTokenResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn expire_delegation_token(
+    pub fn expire_delegation_token(
         &self,
         request: ExpireDelegationTokenRequest,
-    ) -> Result<ExpireDelegationTokenResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<ExpireDelegationTokenResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
     /// Registers the broker of this process.
-    pub async fn register_broker(
+    pub fn register_broker(
         &self,
         request: BrokerRegistrationRequest,
-    ) -> Result<BrokerRegistrationResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<BrokerRegistrationResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn broker_heartbeat(
+    pub fn broker_heartbeat(
         &self,
         request: BrokerHeartbeatRequest,
-    ) -> Result<BrokerHeartbeatResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<BrokerHeartbeatResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn alter_partition(
+    pub fn alter_partition(
         &self,
         request: AlterPartitionRequest,
-    ) -> Result<AlterPartitionResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<AlterPartitionResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn report_replicas(
+    pub fn report_replicas(
         &self,
         request: ReportReplicasRequest,
-    ) -> Result<ReportReplicasResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<ReportReplicasResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn assign_replicas_to_dirs(
+    pub fn assign_replicas_to_dirs(
         &self,
         request: AssignReplicasToDirsRequest,
-    ) -> Result<AssignReplicasToDirsResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<AssignReplicasToDirsResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn publish_defaults(
+    pub fn publish_defaults(
         &self,
         request: PublishDefaultsRequest,
-    ) -> Result<PublishDefaultsResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<PublishDefaultsResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn begin_restore(
+    pub fn begin_restore(
         &self,
         request: BeginRestoreRequest,
-    ) -> Result<BeginRestoreResponse, ApiError> {
-        if let Some(why) = self.shared.peers.recall().objection() {
-            return Err(ApiError::new(ErrorCode::PolicyViolation, why));
-        }
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<BeginRestoreResponse, ApiError>> {
+        Box::pin(async move {
+            if let Some(why) = self.shared.peers.recall().objection() {
+                return Err(ApiError::new(ErrorCode::PolicyViolation, why));
+            }
+            self.ask(request).await
+        })
     }
 
-    pub async fn report_restore(
+    pub fn report_restore(
         &self,
         request: ReportRestoreRequest,
-    ) -> Result<ReportRestoreResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<ReportRestoreResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn keep_schema_ids(
+    pub fn keep_schema_ids(
         &self,
         request: KeepSchemaIdsRequest,
-    ) -> Result<KeepSchemaIdsResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<KeepSchemaIdsResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn change_bucket(
+    pub fn change_bucket(
         &self,
         request: ChangeBucketRequest,
-    ) -> Result<ChangeBucketResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<ChangeBucketResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
-    pub async fn allocate_producer_ids(
+    pub fn allocate_producer_ids(
         &self,
         request: AllocateProducerIdsRequest,
-    ) -> Result<AllocateProducerIdsResponse, ApiError> {
-        self.ask(request).await
+    ) -> BoxFuture<'_, Result<AllocateProducerIdsResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
     }
 
     async fn ask<R: ControllerRequest>(&self, request: R) -> Result<R::Response, ApiError> {

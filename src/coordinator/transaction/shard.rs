@@ -26,6 +26,7 @@ use crate::shard::{
 };
 use crate::timers::Timers;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{LeaderEpoch, Offset, ProducerId};
 use klamm_base::time::{ExpiryClock, Mono, millis};
 
@@ -88,7 +89,7 @@ impl TransactionShard {
         self.transactions
             .iter()
             .map(|(id, it)| (id.clone(), durable(it)))
-            .collect()
+            .cold_collect()
     }
 
     /// The record for a transition. If it decides the outcome of a transaction, this also queues

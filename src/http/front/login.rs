@@ -12,6 +12,7 @@ use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
+use klamm_base::cold::ColdSort;
 use klamm_base::config::BrokerConfig;
 use klamm_base::metrics::http::Part;
 use klamm_base::time::Mono;
@@ -145,7 +146,7 @@ impl Visitor {
             .into_iter()
             .map(challenge)
             .collect();
-        all.sort_unstable();
+        all.cold_sort();
         all.dedup();
         all
     }

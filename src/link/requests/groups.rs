@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::Plan;
 use crate::{Links, OWN_TIMEOUT};
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::MetadataImage;
 use klamm_client::link::groups::{AllOffsets, GroupOffsets};
@@ -126,7 +127,7 @@ impl Links {
             .iter()
             .filter(is_unfinished)
             .map(|it| &*it.name)
-            .collect();
+            .cold_collect();
         if topics.is_empty() {
             return;
         }
@@ -166,7 +167,7 @@ impl Links {
                     .filter(|it| mirror.is_in_first_copy(it) && it.end < *offset)?;
                 Some((TopicPartition::new(topic.as_str(), *number), progress.end))
             });
-        let ends: BTreeMap<TopicPartition, Offset> = passed.collect();
+        let ends: BTreeMap<TopicPartition, Offset> = passed.cold_collect();
         let first = ends.keys().next()?;
         let failure = if is_dry_run {
             None

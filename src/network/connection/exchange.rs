@@ -12,6 +12,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
 };
@@ -86,17 +87,42 @@ impl<R: ApiRequest> Started<R> {
     }
 }
 
+/// What the frame of a message depends on. With it, that code is compiled once, and not for each API.
+#[derive(Clone, Copy)]
+struct Form {
+    key: i16,
+    api: &'static str,
+    version: i16,
+    header_version: i16,
+}
+
+impl Form {
+    fn of<R: ApiRequest>(version: i16, header_version: i16) -> Self {
+        Self {
+            key: R::KEY,
+            api: R::name(),
+            version,
+            header_version,
+        }
+    }
+}
+
 impl Connection {
     /// Connects, requests the API versions of the broker, and logs in.
-    pub async fn open(address: &Address, options: &ClientOptions) -> Result<Self, ClientError> {
-        loop {
-            let connection = Self::open_once(address, options).await?;
-            match &options.credentials {
-                // The next connection uses the next mechanism, of which there are a few.
-                Some(credentials) if !credentials.authenticate(&connection).await? => {}
-                _ => return Ok(connection),
+    pub fn open<'a>(
+        address: &'a Address,
+        options: &'a ClientOptions,
+    ) -> BoxFuture<'a, Result<Self, ClientError>> {
+        Box::pin(async move {
+            loop {
+                let connection = Self::open_once(address, options).await?;
+                match &options.credentials {
+                    // The next connection uses the next mechanism, of which there are a few.
+                    Some(credentials) if !credentials.authenticate(&connection).await? => {}
+                    _ => return Ok(connection),
+                }
             }
-        }
+        })
     }
 
     async fn open_once(address: &Address, options: &ClientOptions) -> Result<Self, ClientError> {
@@ -146,21 +172,23 @@ impl Connection {
     }
 
     /// A connection to a broker in this process. `address` names it in errors.
-    pub async fn over_pipe(
+    pub fn over_pipe<'a>(
         pipe: DuplexStream,
-        address: &Address,
-        options: &ClientOptions,
-    ) -> Result<Self, ClientError> {
-        let parts = Parts {
-            address,
-            options,
-            local: None,
-            tls_binding: None,
-        };
-        let (read, write) = split(pipe);
-        let mut connection = parts.start(read, write);
-        connection.versions = connection.negotiate().await?;
-        Ok(connection)
+        address: &'a Address,
+        options: &'a ClientOptions,
+    ) -> BoxFuture<'a, Result<Self, ClientError>> {
+        Box::pin(async move {
+            let parts = Parts {
+                address,
+                options,
+                local: None,
+                tls_binding: None,
+            };
+            let (read, write) = split(pipe);
+            let mut connection = parts.start(read, write);
+            connection.versions = connection.negotiate().await?;
+            Ok(connection)
+        })
     }
 
     /// Later requests have the client id, the timeout and the admission of these options.
@@ -353,22 +381,24 @@ impl Connection {
     }
 
     /// Not generic, because it would be compiled for each type of request in each crate.
-    async fn exchange(
+    fn exchange(
         &self,
         api: &'static str,
         frame: Vec<u8>,
         waited: Duration,
-    ) -> Result<Bytes, ClientError> {
-        let exchange = async {
-            let answered = self.post(api, frame).await?;
-            answered.await.unwrap_or_else(|_| Err(self.broken(api)))
-        };
-        timeout(waited, exchange).await.unwrap_or_else(|_| {
-            self.waiters.retire();
-            Err(ClientError::Timeout {
-                address: self.address.clone(),
-                api,
-                waited,
+    ) -> BoxFuture<'_, Result<Bytes, ClientError>> {
+        Box::pin(async move {
+            let exchange = async {
+                let answered = self.post(api, frame).await?;
+                answered.await.unwrap_or_else(|_| Err(self.broken(api)))
+            };
+            timeout(waited, exchange).await.unwrap_or_else(|_| {
+                self.waiters.retire();
+                Err(ClientError::Timeout {
+                    address: self.address.clone(),
+                    api,
+                    waited,
+                })
             })
         })
     }
@@ -400,27 +430,33 @@ impl Connection {
     }
 
     fn encode<R: ApiRequest>(&self, request: &R, version: i16) -> Result<Vec<u8>, ClientError> {
+        // Not by the api key, because kafka-protocol does not know the messages between nodes.
+        let form = Form::of::<R>(version, R::header_version(version));
+        self.frame(form, &|frame| {
+            request.write(frame, version).map_err(|e| e.to_string())
+        })
+    }
+
+    fn frame(
+        &self,
+        form: Form,
+        write_body: &dyn Fn(&mut BytesMut) -> Result<(), String>,
+    ) -> Result<Vec<u8>, ClientError> {
         let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
+            .with_request_api_key(form.key)
+            .with_request_api_version(form.version)
             .with_client_id(Some(self.client_id.clone()));
         let mut frame = BytesMut::zeroed(LENGTH_PREFIX);
-        let inexpressible = |reason: String| {
-            let (address, api) = (self.address.clone(), R::name());
-            ClientError::Inexpressible {
-                address,
-                api,
-                version,
-                reason,
-            }
+        let inexpressible = |reason: String| ClientError::Inexpressible {
+            address: self.address.clone(),
+            api: form.api,
+            version: form.version,
+            reason,
         };
-        // Not by the api key, because kafka-protocol does not know the messages between nodes.
         header
-            .encode(&mut frame, R::header_version(version))
+            .encode(&mut frame, form.header_version)
             .map_err(|e| inexpressible(e.to_string()))?;
-        request
-            .write(&mut frame, version)
-            .map_err(|e| inexpressible(e.to_string()))?;
+        write_body(&mut frame).map_err(inexpressible)?;
         let length = i32::try_from(frame.len() - LENGTH_PREFIX)
             .map_err(|_| inexpressible("the request is larger than 2 GiB".into()))?;
         frame[..LENGTH_PREFIX].copy_from_slice(&length.to_be_bytes());
@@ -430,27 +466,37 @@ impl Connection {
     /// Decodes a response frame with its header.
     fn decode<R: ApiRequest>(
         &self,
-        mut frame: Bytes,
+        frame: Bytes,
         version: i16,
     ) -> Result<R::Response, ClientError> {
-        let malformed = |reason: String| ClientError::Malformed {
-            address: self.address.clone(),
-            api: R::name(),
-            version,
-            reason,
-        };
-        let header_version = R::Response::header_version(version);
+        let form = Form::of::<R>(version, R::Response::header_version(version));
+        let mut body = self.checked_body(form, frame)?;
+        R::Response::read(&mut body, version).map_err(|e| self.malformed(form, &e))
+    }
+
+    fn checked_body(&self, form: Form, mut frame: Bytes) -> Result<Bytes, ClientError> {
         // Kafka defines no tagged field for the header, and each would take memory.
-        let has_tags = header_version > 0 && frame.get(CORRELATION_LEN) != Some(&0);
+        let has_tags = form.header_version > 0 && frame.get(CORRELATION_LEN) != Some(&0);
         if self.checks_responses && has_tags {
-            return Err(malformed("its header has unknown fields".into()));
+            return Err(self.malformed(form, &"its header has unknown fields"));
         }
-        ResponseHeader::decode(&mut frame, header_version).map_err(|e| malformed(e.to_string()))?;
-        let is_harmless = R::KEY == DescribeLinksRequest::KEY && frame.len() <= MAX_OWN_RESPONSE;
+        ResponseHeader::decode(&mut frame, form.header_version)
+            .map_err(|e| self.malformed(form, &e))?;
+        let is_harmless = form.key == DescribeLinksRequest::KEY && frame.len() <= MAX_OWN_RESPONSE;
         if self.checks_responses && !is_harmless {
-            shape::check_response(R::KEY, version, &frame).map_err(|e| malformed(e.to_string()))?;
+            shape::check_response(form.key, form.version, &frame)
+                .map_err(|e| self.malformed(form, &e))?;
         }
-        R::Response::read(&mut frame, version).map_err(|e| malformed(e.to_string()))
+        Ok(frame)
+    }
+
+    fn malformed(&self, form: Form, reason: &dyn std::fmt::Display) -> ClientError {
+        ClientError::Malformed {
+            address: self.address.clone(),
+            api: form.api,
+            version: form.version,
+            reason: reason.to_string(),
+        }
     }
 
     /// Requests the API versions in the newest version. A broker that does not support it returns

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::protocol::VersionRange;
 
+use klamm_base::cold::ColdCollect;
 use klamm_protocol::{ApiMessage, ApiRequest};
 
 /// The levels of a feature, either supported by a broker or finalized in the cluster (KIP-584).
@@ -42,12 +43,12 @@ impl ServerVersions {
                 .api_keys
                 .iter()
                 .map(|api| (api.api_key, (api.min_version, api.max_version)))
-                .collect(),
+                .cold_collect(),
             supported_features: response
                 .supported_features
                 .iter()
                 .map(|f| (f.name.to_string(), levels(f.min_version, f.max_version)))
-                .collect(),
+                .cold_collect(),
             finalized_features: response
                 .finalized_features
                 .iter()
@@ -57,7 +58,7 @@ impl ServerVersions {
                         levels(f.min_version_level, f.max_version_level),
                     )
                 })
-                .collect(),
+                .cold_collect(),
             finalized_features_epoch: response.finalized_features_epoch,
         }
     }

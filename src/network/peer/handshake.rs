@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
@@ -41,54 +42,58 @@ impl Greeted {
 
 /// Opens a connection that other nodes recognize as one between nodes. `id` is −1 for a node that
 /// is joining the cluster.
-pub async fn open(
-    address: &Address,
+pub fn open<'a>(
+    address: &'a Address,
     id: BrokerId,
     tls: Option<TlsClient>,
-    resolver: &Resolver,
-) -> Result<Connection, ClientError> {
-    let client_id = match id {
-        ..0 => CLIENT_IDS[1].to_owned(),
-        id => format!("{}{id}", CLIENT_IDS[0]),
-    };
-    let options = ClientOptions {
-        client_id,
-        tls,
-        resolver: resolver.clone(),
-        connect_timeout: CONNECT_TIMEOUT,
-        // A whole answer to a follower's fetch.
-        reserved_bytes: 16 << 20,
-        ..ClientOptions::default()
-    };
-    Connection::open(address, &options).await
+    resolver: &'a Resolver,
+) -> BoxFuture<'a, Result<Connection, ClientError>> {
+    Box::pin(async move {
+        let client_id = match id {
+            ..0 => CLIENT_IDS[1].to_owned(),
+            id => format!("{}{id}", CLIENT_IDS[0]),
+        };
+        let options = ClientOptions {
+            client_id,
+            tls,
+            resolver: resolver.clone(),
+            connect_timeout: CONNECT_TIMEOUT,
+            // A whole answer to a follower's fetch.
+            reserved_bytes: 16 << 20,
+            ..ClientOptions::default()
+        };
+        Connection::open(address, &options).await
+    })
 }
 
 /// Asks a node who it is. Can be used once for each connection.
-pub async fn greet(connection: &Connection, id: BrokerId) -> Result<Greeted, ClientError> {
-    let caller_nonce = Uuid::new_v4();
-    let hello = PeerHelloRequest {
-        node_id: id,
-        nonce: caller_nonce,
-    };
-    let hello = connection.send_version(&hello, VERSION).await?;
-    if let Some(code) = ErrorCode::try_from_code(hello.error_code) {
-        return Err(refused(
-            connection,
-            code,
-            "it refuses connections of other nodes",
-        ));
-    }
-    Ok(Greeted {
-        node_id: hello.node_id,
-        cluster_id: hello.cluster_id.to_string(),
-        accepts_calls: hello.accepts_calls,
-        greeting: Greeting {
-            caller: id,
-            called: hello.node_id,
-            caller_nonce,
-            called_nonce: hello.nonce,
-            tls_binding: connection.tls_binding(),
-        },
+pub fn greet(connection: &Connection, id: BrokerId) -> BoxFuture<'_, Result<Greeted, ClientError>> {
+    Box::pin(async move {
+        let caller_nonce = Uuid::new_v4();
+        let hello = PeerHelloRequest {
+            node_id: id,
+            nonce: caller_nonce,
+        };
+        let hello = connection.send_version(&hello, VERSION).await?;
+        if let Some(code) = ErrorCode::try_from_code(hello.error_code) {
+            return Err(refused(
+                connection,
+                code,
+                "it refuses connections of other nodes",
+            ));
+        }
+        Ok(Greeted {
+            node_id: hello.node_id,
+            cluster_id: hello.cluster_id.to_string(),
+            accepts_calls: hello.accepts_calls,
+            greeting: Greeting {
+                caller: id,
+                called: hello.node_id,
+                caller_nonce,
+                called_nonce: hello.nonce,
+                tls_binding: connection.tls_binding(),
+            },
+        })
     })
 }
 
@@ -120,53 +125,55 @@ pub struct Answer {
 }
 
 /// Proves that this node knows the secret, and checks the proof of the other one.
-pub async fn introduce(
-    connection: &Connection,
-    greeted: &Greeted,
-    secrets: &Secrets,
+pub fn introduce<'a>(
+    connection: &'a Connection,
+    greeted: &'a Greeted,
+    secrets: &'a Secrets,
     purpose: Purpose,
     own: Introduction,
-) -> Result<Answer, ClientError> {
-    let (host, port) = own.address.map_or_else(Default::default, |address| {
-        (address.host, i32::from(address.port))
-    });
-    let greeting = &greeted.greeting;
-    let prove = |secret: &Secret| secret.prove(Side::Caller, greeting).to_vec().into();
-    let new_secret = secrets.previous.as_ref().map(|_| &secrets.current);
-    let proof = PeerProofRequest {
-        proof: prove(secrets.oldest()),
-        proof_of_new_secret: new_secret.map(prove).unwrap_or_default(),
-        purpose: purpose as i8,
-        host: StrBytes::from_string(host),
-        port,
-        process_id: own.process_id,
-        directory_id: own.directory_id,
-        cluster_id: StrBytes::from_string(own.cluster_id),
-        expected_id: own.expected_id.unwrap_or(-1),
-        epoch_before_move: own.epoch_before_move.unwrap_or(-1),
-        generation: own.generation,
-        silence_limit_ms: own.silence_limit.map_or(0, |it| it.as_millis() as i32),
-        connection_number: own.connection_number,
-    };
-    let answer = connection.send_version(&proof, VERSION).await?;
-    if secrets
-        .proven(Side::Called, greeting, &[&answer.proof])
-        .is_none()
-    {
-        return Err(refused(
-            connection,
-            ErrorCode::ClusterAuthorizationFailed,
-            OTHER_SECRET,
-        ));
-    }
-    if let Some(limit) = own.silence_limit.filter(|_| answer.is_watched) {
-        connection.watch(limit);
-    }
-    let code = ErrorCode::try_from_code(answer.error_code);
-    Ok(Answer {
-        process_id: answer.process_id,
-        rejection: code.map(|code| (code, answer.error_message.to_string())),
-        leader: answer.leader.as_ref().and_then(address_of),
+) -> BoxFuture<'a, Result<Answer, ClientError>> {
+    Box::pin(async move {
+        let (host, port) = own.address.map_or_else(Default::default, |address| {
+            (address.host, i32::from(address.port))
+        });
+        let greeting = &greeted.greeting;
+        let prove = |secret: &Secret| secret.prove(Side::Caller, greeting).to_vec().into();
+        let new_secret = secrets.previous.as_ref().map(|_| &secrets.current);
+        let proof = PeerProofRequest {
+            proof: prove(secrets.oldest()),
+            proof_of_new_secret: new_secret.map(prove).unwrap_or_default(),
+            purpose: purpose as i8,
+            host: StrBytes::from_string(host),
+            port,
+            process_id: own.process_id,
+            directory_id: own.directory_id,
+            cluster_id: StrBytes::from_string(own.cluster_id),
+            expected_id: own.expected_id.unwrap_or(-1),
+            epoch_before_move: own.epoch_before_move.unwrap_or(-1),
+            generation: own.generation,
+            silence_limit_ms: own.silence_limit.map_or(0, |it| it.as_millis() as i32),
+            connection_number: own.connection_number,
+        };
+        let answer = connection.send_version(&proof, VERSION).await?;
+        if secrets
+            .proven(Side::Called, greeting, &[&answer.proof])
+            .is_none()
+        {
+            return Err(refused(
+                connection,
+                ErrorCode::ClusterAuthorizationFailed,
+                OTHER_SECRET,
+            ));
+        }
+        if let Some(limit) = own.silence_limit.filter(|_| answer.is_watched) {
+            connection.watch(limit);
+        }
+        let code = ErrorCode::try_from_code(answer.error_code);
+        Ok(Answer {
+            process_id: answer.process_id,
+            rejection: code.map(|code| (code, answer.error_message.to_string())),
+            leader: answer.leader.as_ref().and_then(address_of),
+        })
     })
 }
 

@@ -29,6 +29,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -320,39 +321,42 @@ impl Peers {
 
     /// A proven connection to another node: the open one, or a new one. The tasks of a new
     /// connection run on the current runtime, except those that carry a broker's heartbeats.
-    pub async fn connection(
+    pub fn connection(
         self: &Arc<Self>,
         to: BrokerId,
         purpose: Purpose,
-    ) -> Result<Arc<Connection>, ClientError> {
-        let attempt = {
-            let mut state = self.state.lock();
-            let process = state.processes.get(&to).copied();
-            state.open.attempt(to, purpose, process)
-        };
-        // Few calls connect, so the others need no room for that.
-        let connect = || {
-            Box::pin(async {
-                let address = self.address_of(to).ok_or(ClientError::UnknownBroker(to))?;
-                let number = self.next_connection_number.fetch_add(1, Ordering::Relaxed);
-                let peers = self.clone();
-                let connecting = async move { peers.connect(to, &address, purpose, number).await };
-                // The quorum connects from the thread of the controller.
-                let (connection, process) = match self
-                    .thread_for(purpose)
-                    .filter(|_| purpose == Purpose::Control)
-                {
-                    Some(thread) => thread
-                        .run(connecting)
-                        .await
-                        .ok_or(ClientError::UnknownBroker(to))??,
-                    None => connecting.await?,
-                };
-                Ok((Arc::new(connection), process))
-            })
-        };
-        let (connection, _) = attempt.get_or_init(connect).await.clone()?;
-        Ok(connection)
+    ) -> BoxFuture<'_, Result<Arc<Connection>, ClientError>> {
+        Box::pin(async move {
+            let attempt = {
+                let mut state = self.state.lock();
+                let process = state.processes.get(&to).copied();
+                state.open.attempt(to, purpose, process)
+            };
+            // Few calls connect, so the others need no room for that.
+            let connect = || {
+                Box::pin(async {
+                    let address = self.address_of(to).ok_or(ClientError::UnknownBroker(to))?;
+                    let number = self.next_connection_number.fetch_add(1, Ordering::Relaxed);
+                    let peers = self.clone();
+                    let connecting =
+                        async move { peers.connect(to, &address, purpose, number).await };
+                    // The quorum connects from the thread of the controller.
+                    let (connection, process) = match self
+                        .thread_for(purpose)
+                        .filter(|_| purpose == Purpose::Control)
+                    {
+                        Some(thread) => thread
+                            .run(connecting)
+                            .await
+                            .ok_or(ClientError::UnknownBroker(to))??,
+                        None => connecting.await?,
+                    };
+                    Ok((Arc::new(connection), process))
+                })
+            };
+            let (connection, _) = attempt.get_or_init(connect).await.clone()?;
+            Ok(connection)
+        })
     }
 
     /// Whether a connection for this purpose is open. One to a process that has ended is not.
@@ -385,34 +389,36 @@ impl Peers {
     }
 
     /// Finds out which node is at an address, and exchanges addresses with it.
-    pub async fn meet(&self, address: &Address) -> Result<(), ClientError> {
-        let meeting = async {
-            let connection = self.open(address).await?;
-            let greeted = greet(&connection, self.id).await?;
-            if greeted.node_id < 0 || greeted.node_id == self.id {
-                return Ok(None);
+    pub fn meet<'a>(&'a self, address: &'a Address) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            let meeting = async {
+                let connection = self.open(address).await?;
+                let greeted = greet(&connection, self.id).await?;
+                if greeted.node_id < 0 || greeted.node_id == self.id {
+                    return Ok(None);
+                }
+                if self.is_other_cluster(&greeted.cluster_id) {
+                    let message = "it belongs to another cluster";
+                    return Err(refused(
+                        &connection,
+                        ErrorCode::InconsistentClusterId,
+                        message,
+                    ));
+                }
+                let process_id = self
+                    .prove(&connection, &greeted, Purpose::Requests, UNSHARED)
+                    .await?;
+                Ok(Some((greeted.node_id, process_id)))
+            };
+            let Some((id, process_id)) = within_limit(address, meeting).await? else {
+                return Ok(());
+            };
+            let met = Some(address.clone());
+            match self.recognize(id, process_id, met, false).await {
+                Verdict::Accepted => Ok(()),
+                Verdict::Duplicate | Verdict::Undecided => Err(ClientError::UnknownBroker(id)),
             }
-            if self.is_other_cluster(&greeted.cluster_id) {
-                let message = "it belongs to another cluster";
-                return Err(refused(
-                    &connection,
-                    ErrorCode::InconsistentClusterId,
-                    message,
-                ));
-            }
-            let process_id = self
-                .prove(&connection, &greeted, Purpose::Requests, UNSHARED)
-                .await?;
-            Ok(Some((greeted.node_id, process_id)))
-        };
-        let Some((id, process_id)) = within_limit(address, meeting).await? else {
-            return Ok(());
-        };
-        let met = Some(address.clone());
-        match self.recognize(id, process_id, met, false).await {
-            Verdict::Accepted => Ok(()),
-            Verdict::Duplicate | Verdict::Undecided => Err(ClientError::UnknownBroker(id)),
-        }
+        })
     }
 
     /// Finds out whether a node still runs at its address.
@@ -451,32 +457,34 @@ impl Peers {
     }
 
     /// Also returns the id of the other process.
-    async fn connect(
-        &self,
+    fn connect<'a>(
+        &'a self,
         to: BrokerId,
-        address: &Address,
+        address: &'a Address,
         purpose: Purpose,
         number: i64,
-    ) -> Result<(Connection, Uuid), ClientError> {
-        let connecting = async {
-            let connection = self.open(address).await?;
-            let greeted = greet(&connection, self.id).await?;
-            if greeted.node_id != to || self.is_other_cluster(&greeted.cluster_id) {
-                self.met_other(to, &connection, &greeted).await;
-                return Err(ClientError::UnknownBroker(to));
-            }
-            if purpose == Purpose::Stream {
-                connection.end_after_next_response();
-            }
-            let process_id = self.prove(&connection, &greeted, purpose, number).await?;
-            self.notices.clear(WRONG_ADDRESS, to);
-            let mut state = self.state.lock();
-            if state.addresses.get(to) == Some(address) {
-                state.processes.insert(to, process_id);
-            }
-            Ok((connection, process_id))
-        };
-        within_limit(address, connecting).await
+    ) -> BoxFuture<'a, Result<(Connection, Uuid), ClientError>> {
+        Box::pin(async move {
+            let connecting = async {
+                let connection = self.open(address).await?;
+                let greeted = greet(&connection, self.id).await?;
+                if greeted.node_id != to || self.is_other_cluster(&greeted.cluster_id) {
+                    self.met_other(to, &connection, &greeted).await;
+                    return Err(ClientError::UnknownBroker(to));
+                }
+                if purpose == Purpose::Stream {
+                    connection.end_after_next_response();
+                }
+                let process_id = self.prove(&connection, &greeted, purpose, number).await?;
+                self.notices.clear(WRONG_ADDRESS, to);
+                let mut state = self.state.lock();
+                if state.addresses.get(to) == Some(address) {
+                    state.processes.insert(to, process_id);
+                }
+                Ok((connection, process_id))
+            };
+            within_limit(address, connecting).await
+        })
     }
 
     fn introduction(&self) -> Introduction {

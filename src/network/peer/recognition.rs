@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -29,8 +30,8 @@ pub const COPY_ADVICE: &str = "Stop the copy. To run a backup as a cluster of it
 
 impl Peers {
     /// Finds out who answers at an address. The node there learns nothing about this one.
-    pub async fn visit(&self, address: &Address) -> Occupant {
-        self.visit_as(-1, address).await
+    pub fn visit<'a>(&'a self, address: &'a Address) -> BoxFuture<'a, Occupant> {
+        Box::pin(async move { self.visit_as(-1, address).await })
     }
 
     /// Finds out whether another process answers as this node at an address. That process reports

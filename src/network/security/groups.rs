@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock};
 
 use foldhash::HashSet;
 
+use klamm_base::cold::ColdSort;
 use klamm_base::metadata::access::principals::GROUP;
 
 /// The level of `klamm.version` from which all nodes pass groups on and obey their ACLs.
@@ -30,7 +31,7 @@ impl Groups {
     }
 
     fn of(mut sorted: Vec<Arc<str>>) -> Arc<Self> {
-        sorted.sort_unstable();
+        sorted.cold_sort();
         sorted.dedup();
         let set: HashSet<Arc<str>> = sorted.iter().cloned().collect();
         debug_assert_eq!(set.len(), sorted.len());

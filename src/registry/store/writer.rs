@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::ListGroupsRequest;
 use tokio::time::{Instant, sleep, timeout};
@@ -14,6 +15,7 @@ use super::reader::Reader;
 use crate::errors;
 use crate::model::record::Record;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdSort;
 use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
 use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH};
 use klamm_base::own_topics::{SCHEMAS, SCHEMAS_BATCH_BYTES, SCHEMAS_CONFIGS};
@@ -54,51 +56,53 @@ impl Writer {
 
     /// Appends records at the position of `view`. If the topic has changed meanwhile, nothing is
     /// written, and the result is a newer view from which to decide again. The caller limits the time.
-    pub async fn write(
-        &mut self,
-        reader: &Reader,
-        view: &View,
-        records: &[Record],
-    ) -> Result<Option<Arc<View>>, Error> {
-        let broker = reader.node.broker();
-        if broker.metadata.image().klamm_version() < 1 {
-            return Err(errors::storage(
-                "The schema registry is read-only until every node of the cluster is upgraded.",
-            ));
-        }
-        if let Some(mirror) = broker.metadata.image().active_mirror(&reader.name) {
-            return Err(errors::not_permitted(format!(
-                "The schemas are a mirror of link {0}, so this registry is read-only. Send changes to the registry of the source, or run `klamm link promote {0}`.",
-                mirror.link
-            )));
-        }
-        self.check_alone(reader).await?;
-        if view.topic.is_none() {
-            create_topic(&self.client, reader).await?;
-            return reader.catch_up().await.map(Some);
-        }
-        check_topic(reader)?;
-        let mut builder = BatchBuilder::new(Codec::None);
-        let encoded = view.keys.encode(records);
-        for (key, value) in &encoded {
-            builder.push_plain(broker.record_time(), Some(key), value.as_deref());
-        }
-        let newer = self.append(reader, view, builder.build()).await?;
-        if newer.is_none() {
-            let new_ids = records.iter().filter_map(|record| match record {
-                Record::Version(version) => Some((version.context(), version.id)),
-                _ => None,
-            });
-            let new_ids: Vec<_> = new_ids.collect();
-            self.obstacle = Some("the controller has not stored the new id".into());
-            while ids::keep(broker, &new_ids).await.is_err() {
-                sleep(PAUSE).await;
+    pub fn write<'a>(
+        &'a mut self,
+        reader: &'a Reader,
+        view: &'a View,
+        records: &'a [Record],
+    ) -> BoxFuture<'a, Result<Option<Arc<View>>, Error>> {
+        Box::pin(async move {
+            let broker = reader.node.broker();
+            if broker.metadata.image().klamm_version() < 1 {
+                return Err(errors::storage(
+                    "The schema registry is read-only until every node of the cluster is upgraded.",
+                ));
             }
-            // The next decision needs these records. They are safe even if this wait fails.
-            let end = view.position + encoded.len() as i64;
-            reader.reach((view.topic, end), retry::LONGEST_PAUSE).await;
-        }
-        Ok(newer)
+            if let Some(mirror) = broker.metadata.image().active_mirror(&reader.name) {
+                return Err(errors::not_permitted(format!(
+                    "The schemas are a mirror of link {0}, so this registry is read-only. Send changes to the registry of the source, or run `klamm link promote {0}`.",
+                    mirror.link
+                )));
+            }
+            self.check_alone(reader).await?;
+            if view.topic.is_none() {
+                create_topic(&self.client, reader).await?;
+                return reader.catch_up().await.map(Some);
+            }
+            check_topic(reader)?;
+            let mut builder = BatchBuilder::new(Codec::None);
+            let encoded = view.keys.encode(records);
+            for (key, value) in &encoded {
+                builder.push_plain(broker.record_time(), Some(key), value.as_deref());
+            }
+            let newer = self.append(reader, view, builder.build()).await?;
+            if newer.is_none() {
+                let new_ids = records.iter().filter_map(|record| match record {
+                    Record::Version(version) => Some((version.context(), version.id)),
+                    _ => None,
+                });
+                let new_ids: Vec<_> = new_ids.collect();
+                self.obstacle = Some("the controller has not stored the new id".into());
+                while ids::keep(broker, &new_ids).await.is_err() {
+                    sleep(PAUSE).await;
+                }
+                // The next decision needs these records. They are safe even if this wait fails.
+                let end = view.position + encoded.len() as i64;
+                reader.reach((view.topic, end), retry::LONGEST_PAUSE).await;
+            }
+            Ok(newer)
+        })
     }
 
     /// Repeats the batch until it or another one is committed at the position of `view`.
@@ -187,7 +191,7 @@ impl Writer {
             .filter(|it| it.has_leader())
             .map(|it| it.leader)
             .collect();
-        coordinators.sort_unstable();
+        coordinators.cold_sort();
         coordinators.dedup();
         let with_members = ["Stable", "PreparingRebalance", "CompletingRebalance"];
         let request = ListGroupsRequest::default()

@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use super::call::{Answer, Call, check};
 use super::resource::{List, Object, with_location};
+use klamm_base::cold::ColdSort;
 use klamm_base::metadata::access::{
     Acl, AclFilter, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
@@ -144,7 +145,7 @@ async fn store(call: &Call, rules: Vec<Rule>) -> Result<(), Error> {
 }
 
 fn listed(call: &Call, list: List, mut rules: Vec<Rule>) -> Answer {
-    rules.sort_unstable();
+    rules.cold_sort();
     Ok(list.response(rules.iter().map(|rule| rule.shown(call))))
 }
 

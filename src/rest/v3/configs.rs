@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::call::{Answer, Call, config_value, warned};
 use super::resource::{List, Object, Place};
+use klamm_base::cold::ColdSort;
 use klamm_base::config::describe::is_listed_only_if_set;
 use klamm_client::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use klamm_web::{Error, Request, StatusCode, response};
@@ -192,7 +193,7 @@ impl Owner {
     /// In the order of their names.
     async fn entries(&self, call: &Call) -> Result<Vec<ConfigEntry>, Error> {
         let mut entries = call.client.describe_configs(&self.resource, false).await?;
-        entries.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        entries.cold_sort_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
 

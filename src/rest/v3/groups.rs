@@ -7,6 +7,7 @@ use futures_util::StreamExt;
 
 use super::call::{Answer, Call, not_found};
 use super::resource::{List, Object, Place};
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::TopicPartition;
 use klamm_client::bounds::known_bounds;
 use klamm_client::coordinator::Coordinated;
@@ -70,7 +71,7 @@ pub async fn consumers(_: Arc<()>, request: Request) -> Answer {
     }
     group
         .members
-        .sort_unstable_by(|a, b| a.member_id.cmp(&b.member_id));
+        .cold_sort_by(|a, b| a.member_id.cmp(&b.member_id));
     let list = List::new(KIND, parent.below("consumers"));
     Ok(list.response(group.members.iter().map(shown)))
 }
@@ -206,7 +207,7 @@ async fn lags_in_path(call: &Call) -> Result<(Vec<Lag>, Place), Error> {
         })
     });
     let mut lags: Vec<_> = lags.collect();
-    lags.sort_by_key(|it| Reverse(it.lag()));
+    lags.cold_sort_by_key(|it| Reverse(it.lag()));
     match lags.is_empty() {
         true => Err(not_found("Committed offsets of group", &group.group)),
         false => Ok((lags, place)),

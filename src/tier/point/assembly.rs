@@ -7,6 +7,7 @@ use crate::changes;
 use crate::format::names::Folder;
 use crate::format::point::{Behind, Point, Saved};
 use crate::format::snapshot::Snapshot;
+use klamm_base::cold::ColdSort;
 use klamm_base::config::protection::Protection;
 use klamm_base::coordinator_topics::TRANSACTION_STATE;
 use klamm_base::ids::{BrokerId, NO_LEADER, Offset, TimestampMs, TopicId, TopicPartition};
@@ -217,7 +218,7 @@ impl Assembly {
             .values()
             .filter_map(Member::waits_for)
             .collect();
-        nodes.sort_unstable();
+        nodes.cold_sort();
         nodes.dedup();
         nodes
     }

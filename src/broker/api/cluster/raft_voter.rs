@@ -64,7 +64,7 @@ fn wish(node_id: BrokerId, directory_id: Uuid, voting: Voting) -> AlterVoterRequ
     }
 }
 
-fn alter<T>(
+fn alter<T: 'static>(
     cx: &Context,
     cluster_id: Option<StrBytes>,
     timeout_ms: i32,

@@ -19,7 +19,6 @@ use kafka_protocol::messages::{
 
 pub use response::ThrottleTime;
 
-use super::Served;
 use super::session::{Context, Session};
 use crate::doctor::causes::access::throttled;
 use klamm_base::time::Mono;
@@ -138,23 +137,20 @@ impl Charge {
 
     /// Charges a request with a response, and sets the throttle time in it. Returns how long the
     /// connection must be muted after it is sent.
-    pub fn answer<R: Served>(&self, response: &mut R::Response) -> Duration
-    where
-        R::Response: ThrottleTime,
-    {
+    pub fn answer(&self, api_key: i16, throttle_time_ms: Option<&mut i32>) -> Duration {
         // Handlers have set it for the quotas that they check themselves.
-        let own = response.throttle_time_ms().map_or(0, |own| *own);
+        let own = throttle_time_ms.as_deref().copied().unwrap_or(0);
         let own = Duration::from_millis(own.max(0) as u64);
         let Some(measured) = &self.0 else {
             // A fetch without a quota pauses for a lack of memory.
-            return if R::KEY == FetchRequest::KEY {
+            return if api_key == FetchRequest::KEY {
                 own
             } else {
                 Duration::ZERO
             };
         };
         let throttle = own.max(measured.produced).max(measured.handled());
-        if let Some(throttle_time_ms) = response.throttle_time_ms() {
+        if let Some(throttle_time_ms) = throttle_time_ms {
             *throttle_time_ms = in_millis(throttle);
         }
         measured.client.mute(throttle)

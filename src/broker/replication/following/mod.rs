@@ -24,6 +24,7 @@ use tokio_util::task::TaskTracker;
 use self::streaming::fetchers_per_disk;
 use self::task::Task;
 use crate::Broker;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::TopicImage;
@@ -102,7 +103,7 @@ impl Following {
             fetchers
                 .report_start((topic, partition))
                 .into_iter()
-                .collect()
+                .cold_collect()
         });
     }
 

@@ -22,6 +22,7 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 pub use self::hand_over::LeaderState;
+use klamm_base::cold::ColdSort;
 use klamm_base::config::replicas::MinIsr;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicId};
@@ -315,12 +316,12 @@ impl<'a> PartitionChangeBuilder<'a> {
             last_known.retain(|r| {
                 !isr.contains(r) && replicas.contains(r) && Some(*r) != self.incomplete
             });
-            last_known.sort_unstable();
+            last_known.cold_sort();
             last_known.dedup();
         }
         self.elr
             .retain(|r| !isr.contains(r) && replicas.contains(r) && Some(*r) != unclean);
-        self.elr.sort_unstable();
+        self.elr.cold_sort();
     }
 
     fn clear_elrs(&mut self) {

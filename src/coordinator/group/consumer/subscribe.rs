@@ -13,6 +13,7 @@ use crate::group::record::consumer::{Fact, ResolvedRegex};
 use crate::group::record::member::{Member, Subscription};
 use crate::group::record::{Record, owned};
 use crate::group::refusal::refuse;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::TimestampMs;
 use klamm_base::{ApiError, ErrorCode};
 
@@ -39,7 +40,7 @@ pub fn update<'a>(
         client_id: owned(&heartbeat.client.id),
         client_host: owned(&heartbeat.client.host),
         topics: match &request.subscribed_topic_names {
-            Some(names) => names.iter().map(|name| owned(name)).collect(),
+            Some(names) => names.iter().map(|name| owned(name)).cold_collect(),
             None => std::mem::take(&mut subscription.topics),
         },
         regex: match &request.subscribed_topic_regex {
@@ -101,7 +102,7 @@ fn resolve(
                 "a subscription keeps its topics, but finds no new ones; change its regular expression"
             );
             let visible = known.topics.iter().filter(|it| (heartbeat.visible.0)(it));
-            Ok(visible.cloned().collect())
+            Ok(visible.cloned().cold_collect())
         }
         (Err(reason), None) => refuse(
             ErrorCode::InvalidRegularExpression,

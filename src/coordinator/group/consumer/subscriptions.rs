@@ -11,6 +11,7 @@ use super::group::ConsumerGroup;
 use crate::group::record::consumer::ResolvedRegex;
 use crate::group::record::member::{Partition, Subscription};
 use crate::group::record::owned;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::pattern::{Alphabet, Pattern};
@@ -111,7 +112,7 @@ impl Topics {
         names
             .filter_map(|name| self.ids.get(name))
             .copied()
-            .collect()
+            .cold_collect()
     }
 }
 

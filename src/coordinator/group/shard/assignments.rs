@@ -10,6 +10,7 @@ use crate::group::consumer::classic_data::{assigned_partitions, read_subscriptio
 use crate::group::consumer::group::ConsumerGroupState;
 use crate::group::record::member::Partition;
 use crate::shard::At;
+use klamm_base::cold::ColdCollect;
 use klamm_base::findings::{Finding, Kind, Severity, advice_for_name};
 use klamm_base::metadata::{MetadataImage, TopicImage};
 use klamm_base::topic_name::validate_topic_name;
@@ -91,8 +92,10 @@ impl Reading {
         for member in group.members() {
             let names =
                 read_subscription(&member.metadata(group.protocol_name()), metadata)?.topics;
-            let ids =
-                BTreeSet::from_iter(names.iter().filter_map(|it| metadata.topics().id_of(it)));
+            let ids = names
+                .iter()
+                .filter_map(|it| metadata.topics().id_of(it))
+                .cold_collect::<BTreeSet<_>>();
             let mut assigned = assigned_partitions(&member.assignment, metadata)?;
             assigned.retain(|(topic, _)| ids.contains(topic));
             reading.idle_members += usize::from(assigned.is_empty());

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tracing::info;
@@ -70,27 +71,29 @@ impl Default for Authentication {
 
 impl Authentication {
     /// Continues a login with the next message of the client.
-    pub async fn step(
-        &self,
+    pub fn step<'a>(
+        &'a self,
         exchange: Exchange,
-        message: &[u8],
-        at: &Surroundings,
-    ) -> Result<Step, Failure> {
-        match exchange {
-            Exchange::New(Mechanism::Plain) => self.plain(message, at).await,
-            Exchange::New(Mechanism::Scram(hash)) => self.scram(hash, message, at).await,
-            Exchange::New(Mechanism::OauthBearer) => self.bearer(message, at).await,
-            Exchange::Scram(challenge) => {
-                let end = challenge.answer(message)?;
-                let ClientFirst { user, is_token, .. } = &challenge.first;
-                let identity = match is_token {
-                    true => delegation::owner(at.image.access(), user, at.clock.wall_ms())?,
-                    false => Identity::of(user),
-                };
-                Ok(Step::Done(identity, end))
+        message: &'a [u8],
+        at: &'a Surroundings,
+    ) -> BoxFuture<'a, Result<Step, Failure>> {
+        Box::pin(async move {
+            match exchange {
+                Exchange::New(Mechanism::Plain) => self.plain(message, at).await,
+                Exchange::New(Mechanism::Scram(hash)) => self.scram(hash, message, at).await,
+                Exchange::New(Mechanism::OauthBearer) => self.bearer(message, at).await,
+                Exchange::Scram(challenge) => {
+                    let end = challenge.answer(message)?;
+                    let ClientFirst { user, is_token, .. } = &challenge.first;
+                    let identity = match is_token {
+                        true => delegation::owner(at.image.access(), user, at.clock.wall_ms())?,
+                        false => Identity::of(user),
+                    };
+                    Ok(Step::Done(identity, end))
+                }
+                Exchange::TokenRejected => Err(Failure::Told(INVALID_TOKEN.into())),
             }
-            Exchange::TokenRejected => Err(Failure::Told(INVALID_TOKEN.into())),
-        }
+        })
     }
 
     /// The user as whom the next message tries to log in, if it has a password.

@@ -6,6 +6,7 @@ use std::io::Read;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION};
 use hyper::http::request::Builder;
@@ -195,35 +196,37 @@ pub(crate) fn seconds_in(field: &Value) -> Option<u32> {
 }
 
 /// Sends a request to an identity provider. `request` gets the path and the host of `uri`.
-async fn send_to(
-    uri: &Uri,
-    tls: Option<&TlsClient>,
+fn send_to<'a>(
+    uri: &'a Uri,
+    tls: Option<&'a TlsClient>,
     request: Builder,
     body: Bytes,
-) -> Result<Response<Incoming>, String> {
-    let authority = uri.authority().ok_or("the URL has no host")?;
-    let host = authority.host().trim_matches(['[', ']']);
-    let port = uri
-        .port_u16()
-        .unwrap_or(if tls.is_some() { 443 } else { 80 });
-    let query = uri.query().map(|it| format!("?{it}")).unwrap_or_default();
-    let request = request
-        .uri([uri.path(), &query].concat())
-        .header(HOST, authority.as_str());
-    let request = request.body(body).map_err(|error| error.to_string())?;
-    let socket = TcpStream::connect((host, port)).await;
-    let socket = socket.map_err(|error| format!("cannot connect to {host}:{port}: {error}"))?;
-    let Some(tls) = tls else {
-        return http::send(socket, request)
-            .await
-            .map_err(|error| error.to_string());
-    };
-    let socket = tls.connect(host, socket).await.map_err(|why| {
+) -> BoxFuture<'a, Result<Response<Incoming>, String>> {
+    Box::pin(async move {
+        let authority = uri.authority().ok_or("the URL has no host")?;
+        let host = authority.host().trim_matches(['[', ']']);
+        let port = uri
+            .port_u16()
+            .unwrap_or(if tls.is_some() { 443 } else { 80 });
+        let query = uri.query().map(|it| format!("?{it}")).unwrap_or_default();
+        let request = request
+            .uri([uri.path(), &query].concat())
+            .header(HOST, authority.as_str());
+        let request = request.body(body).map_err(|error| error.to_string())?;
+        let socket = TcpStream::connect((host, port)).await;
+        let socket = socket.map_err(|error| format!("cannot connect to {host}:{port}: {error}"))?;
+        let Some(tls) = tls else {
+            return http::send(socket, request)
+                .await
+                .map_err(|error| error.to_string());
+        };
+        let socket = tls.connect(host, socket).await.map_err(|why| {
         format!("no TLS with {host}:{port}: {why}; the option ssl.truststore.location in sasl.jaas.config names a private authority")
     })?;
-    http::send(socket, request)
-        .await
-        .map_err(|error| error.to_string())
+        http::send(socket, request)
+            .await
+            .map_err(|error| error.to_string())
+    })
 }
 
 pub(crate) fn read_file(path: &str) -> Result<Vec<u8>, String> {

@@ -14,6 +14,7 @@ use super::reading::look_up;
 use super::state::{Instance, JOIN_PATIENCE, without_metadata};
 use crate::spelling::{number, required_number};
 use crate::v2::common::{illegal_state, kafka_error, no_partition};
+use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::topic_name::validate_topic_name;
@@ -78,7 +79,7 @@ impl Call<'_> {
     }
 
     fn topics(&self, mut topics: Vec<String>) -> Result<Subscription, Error> {
-        topics.sort_unstable();
+        topics.cold_sort();
         topics.dedup();
         if topics.len() > TOPICS {
             let message = format!("there are more than {TOPICS} topics; use topic_pattern");
@@ -215,7 +216,7 @@ impl Call<'_> {
             self.instance.membership().await?;
             partitions.extend(self.instance.progress.borrow().partitions().cloned());
         }
-        let wanted = partitions.into_iter().map(|at| (at, spec)).collect();
+        let wanted = partitions.into_iter().map(|at| (at, spec)).cold_collect();
         self.move_to(BTreeMap::new(), wanted).await
     }
 
@@ -242,7 +243,7 @@ impl Call<'_> {
     fn partitions(&self) -> Result<Vec<TopicPartition>, Error> {
         let entries = self.body.partitions.as_ref();
         let entries = entries.ok_or_else(|| missing("partitions"))?;
-        let partitions: BTreeSet<_> = entries.iter().map(Entry::at).collect();
+        let partitions: BTreeSet<_> = entries.iter().map(Entry::at).cold_collect();
         Ok(partitions.into_iter().collect())
     }
 }
