@@ -94,7 +94,7 @@ fn voters_leave_together_and_an_empty_node_gets_nothing_back() {
     let mut first = Running::start(&cluster, "cluster remove 3");
     first.wait_until_it_says("Stop it");
     let mut second = Running::start(&cluster, "cluster remove 1 2");
-    second.wait_until_it_says("without node 2 now");
+    second.wait_until_it_says("Node 2 is empty");
     wait_for_replicas(&cluster, "t", &[4, 5]);
     refuses(&cluster, "topic reassign t:0 --replicas 3,4", "leaving");
     refuses(

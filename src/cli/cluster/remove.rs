@@ -255,7 +255,7 @@ async fn ask_to_stop(client: &Client, nodes: &[BrokerId], removal: &Removal) -> 
     }
     for node in running {
         note(format!(
-            "The others can do without node {node} now. Stop it, and this command removes it."
+            "Node {node} is empty. Stop it now; this command waits, and then removes it."
         ));
     }
     Ok(())

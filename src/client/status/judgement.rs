@@ -424,11 +424,13 @@ fn last_in_sync(partition: &Replicated) -> &[BrokerId] {
 }
 
 fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
+    const AVAILABLE: &str = "; all partitions are available";
     let has = |kind| problems.iter().any(|problem| problem.kind == kind);
     let is_found = |problem: &&Problem| matches!(problem.kind, Kind::Found(_));
     let found = problems.iter().filter(is_found).count();
     let needed = nodes.iter().filter(|node| !node.may_stop);
     let needed: Vec<BrokerId> = needed.map(|node| node.id).collect();
+    let down = nodes.iter().filter(|node| node.state == "down").count();
     let is_stalled = has(Kind::Found(STALLED_PARTITION.into()));
     let state = if has(Kind::NoLeader) || has(Kind::Found(UNSERVED_PARTITION.into())) {
         "some partitions are offline"
@@ -446,8 +448,11 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
         "everything works, and some partitions are being moved"
     } else if has(Kind::NodeDown) && nodes.iter().all(|node| node.out_of_sync == 0) {
         "everything works, but a node without replicas is down"
+    } else if down > 0 {
+        let verb = if down == 1 { "is" } else { "are" };
+        &format!("{down} {verb} down{AVAILABLE}")
     } else if found < problems.len() {
-        "everything works, but some replicas are not in sync"
+        &format!("some replicas are not in sync{AVAILABLE}")
     } else if nodes.len() == 1 {
         "everything works, but no other node takes over if this one stops"
     } else if needed.is_empty() {
@@ -465,7 +470,9 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
         return format!("{nodes}: {state}.");
     }
     let need = if found == 1 { "needs" } else { "need" };
-    let state = state.replace("everything works", "the cluster runs");
+    let state = state
+        .replace("everything works", "the cluster runs")
+        .replace(AVAILABLE, "");
     format!(
         "{nodes}: {} {need} attention; {state}.",
         plural(found as i64, "problem")

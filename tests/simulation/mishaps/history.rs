@@ -203,7 +203,9 @@ pub struct Status {
 
 impl Status {
     pub fn says_everything_works(&self) -> bool {
-        self.summary.contains("everything works")
+        ["everything works", "all partitions are available"]
+            .iter()
+            .any(|words| self.summary.contains(words))
     }
 }
 

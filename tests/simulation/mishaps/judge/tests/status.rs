@@ -37,7 +37,7 @@ fn status_must_not_say_that_everything_works_during_a_stall() {
     let stall = "++------------------++";
     let words = "Transactions 1 has made no progress for 24.0s";
     assert_reported(&history(WORKS, stall), words);
-    let qualified = "3 nodes: everything works, but some replicas are not in sync.";
+    let qualified = "3 nodes: 1 is down; all partitions are available.";
     assert_reported(&history(qualified, stall), words);
     assert_accepted(&history("3 nodes: some partitions reject writes.", stall));
 }
