@@ -57,9 +57,9 @@ use crate::doctor::causes::access::Closing;
 use crate::doctor::causes::subject::Subject;
 use crate::request_memory::Reserved;
 use klamm_base::disk;
-use klamm_protocol::ApiRequest;
 use klamm_protocol::header::RequestHeader;
 use klamm_protocol::outbox::Outbox;
+use klamm_protocol::{ApiRequest, CodecError};
 
 /// The result of handling a request.
 pub enum Handled {
@@ -108,51 +108,72 @@ fn run<R: Served>(
     reserved: Option<Reserved>,
     outbox: &mut Outbox,
 ) -> Handled {
-    let version = header.api.version;
-    let bytes = body.len();
-    let mut charge = Charge::begin(session, header, bytes);
-    let request = match klamm_protocol::decode_request::<R>(version, body) {
-        Ok(request) => request,
-        Err(error) => return malformed(session, R::KEY, version, &error),
-    };
-    let watched = Watched::new(session, request.subject());
-    let reply = request.handle(&Context { session, header });
-    charge.handled();
-    let request = InProgress {
+    let request = Request {
         session,
         header,
+        body,
         reserved,
-        bytes,
-        charge,
-        watched,
     };
-    if const { R::KEY == ProduceRequest::KEY || R::KEY == FetchRequest::KEY } {
-        request.complete::<R>(reply, outbox)
+    if const { is_frequent(R::KEY) } {
+        request.run::<R>(handle::<R>, outbox)
     } else {
-        request.complete::<AnyApi>(reply.map(erased::<R>), outbox)
+        request.run_any(handle_any::<R>, outbox)
     }
 }
 
-/// A request whose handler has run.
-struct InProgress<'a> {
-    session: &'a Arc<Session>,
-    header: &'a RequestHeader,
-    reserved: Option<Reserved>,
-    bytes: usize,
-    charge: Charge,
-    watched: Watched,
+/// These APIs have their own copy of the code below. All others share one, at the price of an allocation (decision 29).
+const fn is_frequent(api_key: i16) -> bool {
+    api_key == ProduceRequest::KEY || api_key == FetchRequest::KEY
 }
 
-impl InProgress<'_> {
-    fn complete<A: Answers>(self, mut reply: Reply<A::Response>, outbox: &mut Outbox) -> Handled {
+type Handling<T> = Result<(Option<Subject>, Reply<T>), CodecError>;
+
+fn handle<R: Served>(cx: &Context, body: Bytes) -> Handling<R::Response> {
+    let request = klamm_protocol::decode_request::<R>(cx.header.api.version, body)?;
+    Ok((request.subject(), request.handle(cx)))
+}
+
+fn handle_any<R: Served>(cx: &Context, body: Bytes) -> Handling<AnyResponse> {
+    let (subject, reply) = handle::<R>(cx, body)?;
+    Ok((subject, reply.map(erased::<R>)))
+}
+
+struct Request<'a> {
+    session: &'a Arc<Session>,
+    header: &'a RequestHeader,
+    body: Bytes,
+    reserved: Option<Reserved>,
+}
+
+impl Request<'_> {
+    #[inline(never)]
+    fn run_any(
+        self,
+        handle: fn(&Context, Bytes) -> Handling<AnyResponse>,
+        outbox: &mut Outbox,
+    ) -> Handled {
+        self.run::<AnyApi>(handle, outbox)
+    }
+
+    fn run<A: Answers>(
+        self,
+        handle: impl FnOnce(&Context, Bytes) -> Handling<A::Response>,
+        outbox: &mut Outbox,
+    ) -> Handled {
         let Self {
             session,
             header,
+            body,
             reserved,
-            bytes,
-            charge,
-            watched,
         } = self;
+        let bytes = body.len();
+        let mut charge = Charge::begin(session, header, bytes);
+        let (subject, mut reply) = match handle(&Context { session, header }, body) {
+            Ok(handled) => handled,
+            Err(error) => return malformed(session, header, &error),
+        };
+        charge.handled();
+        let watched = Watched::new(session, subject);
         let (correlation_id, version) = (header.correlation_id, header.api.version);
         match reply {
             Reply::Now(response) => {
@@ -235,7 +256,6 @@ impl<R: Served> Answers for R {
     }
 }
 
-/// Its responses cost an allocation more, but the code that waits for them is compiled only once (decision 29).
 struct AnyApi;
 
 type AnyResponse =
@@ -270,7 +290,7 @@ pub fn encode<R: Served>(
     outbox: &mut Outbox,
 ) -> Result<(), String> {
     let has_tags = R::Response::header_version(version) >= 1;
-    frame(correlation_id, has_tags, outbox, &mut |outbox| {
+    let body = |outbox: &mut Outbox| {
         R::each_slice(response, &mut |slice| outbox.expect(slice));
         klamm_protocol::encode_response(response, version, outbox)
             .map_err(|error| not_encoded(std::any::type_name::<R::Response>(), version, &error))?;
@@ -280,15 +300,29 @@ pub fn encode<R: Served>(
             return Err("the disk could not read the records of the response".into());
         }
         Ok(())
-    })
+    };
+    if const { is_frequent(R::KEY) } {
+        frame(correlation_id, has_tags, outbox, body)
+    } else {
+        frame_any(correlation_id, has_tags, outbox, &body)
+    }
 }
 
 #[inline(never)]
+fn frame_any(
+    correlation_id: i32,
+    has_tags: bool,
+    outbox: &mut Outbox,
+    body: &dyn Fn(&mut Outbox) -> Result<(), String>,
+) -> Result<(), String> {
+    frame(correlation_id, has_tags, outbox, body)
+}
+
 fn frame(
     correlation_id: i32,
     has_tags: bool,
     outbox: &mut Outbox,
-    body: &mut dyn FnMut(&mut Outbox) -> Result<(), String>,
+    body: impl FnOnce(&mut Outbox) -> Result<(), String>,
 ) -> Result<(), String> {
     outbox.frame(|outbox| {
         outbox.put_i32(correlation_id);
@@ -306,7 +340,8 @@ fn not_encoded(what: &str, version: i16, error: &dyn Display) -> String {
 }
 
 #[cold]
-fn malformed(session: &Session, key: i16, version: i16, error: &dyn Display) -> Handled {
+fn malformed(session: &Session, header: &RequestHeader, error: &CodecError) -> Handled {
+    let (key, version) = (header.api.key, header.api.version);
     session.report_closing(Closing::UnreadableRequest, "it sent a malformed request");
     Handled::Close(format!(
         "malformed request (api key {key}, version {version}): {error}"

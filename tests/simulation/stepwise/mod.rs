@@ -143,7 +143,7 @@ deliberate_bugs! {
     finds_unclean_replica_in_sync UncleanReplicaInSync 96 LACKS_COMMITTED,
     finds_unknown_epoch_start UnknownEpochStart 211 &["the high watermark went back"],
     finds_damaged_leader DamagedReplicaLeads 153 LACKS_COMMITTED,
-    finds_unchecked_follower_epoch UncheckedFollowerEpoch 189 &[", it appends record"],
+    finds_unchecked_follower_epoch UncheckedFollowerEpoch 938 &[", it appends record"],
     finds_late_isr_response LateIsrResponse 182 &["not in sync after the last fault"],
     finds_unstored_epoch_counted_as_loss UnstoredEpochIsUnclean 1455 LACKS_COMMITTED,
     finds_sent_records_counted_as_confirmed SentCountsAsConfirmed 5 LACKS_COMMITTED,
