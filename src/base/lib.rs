@@ -20,6 +20,7 @@ pub mod generated_page;
 pub mod hash;
 pub mod home;
 pub mod ids;
+pub mod image;
 pub mod lag;
 pub mod logging;
 pub mod memory;

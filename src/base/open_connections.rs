@@ -21,7 +21,7 @@ pub struct OpenConnection {
     pub id: u64,
     pub address: SocketAddr,
     pub listener: String,
-    /// In Kafka's format, for example `User:alice`.
+    /// In Kafka's format, for example `User:alice`. Another node is `Node:2`.
     pub principal: String,
     /// From the first request; empty if the client sends none.
     pub client_id: String,

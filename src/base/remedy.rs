@@ -3,11 +3,12 @@
 //! [`explained`] is for messages only, because it looks up the owner of the file.
 
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Component, Path};
 use std::{fs, io};
 
 use rustix::io::Errno;
 
+use crate::image;
 use crate::words::quoted;
 
 /// Every data directory of a node has this file.
@@ -102,7 +103,11 @@ fn owner(path: &Path) -> String {
 /// Invariant: a command in it changes no file of another program, even if the user has named a directory
 /// such as /var/lib.
 pub fn access_to_data_dir(dir: &Path) -> String {
-    advice(dir, Contents::of(dir), own_ids(), is_in_container())
+    let is_in_container =
+        image::is_current() || std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
+    // `chown -R` does not follow a link.
+    let dir = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
+    advice(&dir, Contents::of(&dir), own_ids(), is_in_container)
 }
 
 /// Whether a data directory has nothing or only the files of a node. For anything else, klamm does not
@@ -116,6 +121,10 @@ enum Contents {
 
 impl Contents {
     fn of(dir: &Path) -> Self {
+        // Such a path can lead to an existing directory through a missing one.
+        if dir.components().any(|part| part == Component::ParentDir) {
+            return Self::Unknown;
+        }
         let entries = match fs::read_dir(dir) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Self::Nothing,
@@ -155,8 +164,12 @@ fn is_folder_of_node(name: &str) -> bool {
 fn advice(dir: &Path, contents: Contents, (uid, gid): (u32, u32), is_in_container: bool) -> String {
     // On the host, where the user would paste a command, the same path is another directory.
     if is_in_container {
+        let first = match contents {
+            Contents::Nothing => "mount a named volume there",
+            Contents::OfNode | Contents::Unknown => "run the container as the owner of its data",
+        };
         return format!(
-            "mount a named volume there, or give the mounted folder of the host to user {uid} and group {gid}"
+            "{first}, or give the mounted folder of the host to user {uid} and group {gid}"
         );
     }
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
@@ -168,13 +181,6 @@ fn advice(dir: &Path, contents: Contents, (uid, gid): (u32, u32), is_in_containe
             "if {dir} has only klamm's data, start klamm as its owner, or give it to this user"
         ),
     }
-}
-
-fn is_in_container() -> bool {
-    std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
-        || ["/.dockerenv", "/run/.containerenv"]
-            .iter()
-            .any(|sign| Path::new(sign).exists())
 }
 
 fn own_ids() -> (u32, u32) {
@@ -228,6 +234,7 @@ mod tests {
         let told = || advice(&dir, Contents::of(&dir), (7, 8), false);
         let creation = format!("install -d -o 7 -g 8 -m 0750 '{}'", dir.display());
         assert!(told().contains(&creation), "{}", told());
+        assert_eq!(Contents::of(&dir.join("..")), Contents::Unknown);
         fs::create_dir_all(dir.join("lost+found")).unwrap();
         assert!(told().contains(&creation), "{}", told());
 

@@ -4,7 +4,9 @@ use serde::Serialize;
 
 use super::error::{CliError, Result};
 use super::output::{self, Format};
+use klamm_base::ids::BrokerId;
 use klamm_base::visible::escaped;
+use klamm_client::Client;
 use klamm_client::problem::Problem;
 use klamm_network::connection::ClientError;
 
@@ -75,6 +77,28 @@ pub fn show<R: Serialize>(
         }
     })?;
     end(errors, all, what)
+}
+
+/// Asks the brokers that can be reached for their parts of a list, and reports the others. The second result
+/// is that of the command.
+pub async fn ask_reachable<T>(
+    client: &Client,
+    ask: impl AsyncFn(&[BrokerId]) -> Result<T, ClientError>,
+) -> Result<(T, Result)> {
+    let attempt = async || {
+        let brokers = client.survey_brokers().await?;
+        Ok((ask(&brokers.reachable()).await?, brokers))
+    };
+    let (list, mut brokers) = client.retrying(&attempt).await?;
+    if brokers.reachable().is_empty() && !brokers.unreachable.is_empty() {
+        return Err(brokers.unreachable.remove(0).1.into());
+    }
+    let mut completeness = Ok(());
+    for (_, error) in brokers.unreachable {
+        output::report(&error.into());
+        completeness = Err(CliError::Incomplete("the list"));
+    }
+    Ok((list, completeness))
 }
 
 /// The result of a command with these errors. A single item fails with its own error.

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use klamm_base::ErrorCode;
 use klamm_base::metadata::access::principals::user_as_typed;
-use klamm_base::words::quoted;
+use klamm_base::words::{argument, quoted};
 use klamm_client::balance::STATE_SUBJECT;
 use klamm_client::bucket::{OWNER_SUBJECT, POINTS_SUBJECT};
 use klamm_client::redrive::CONFIGS_SUBJECT;
@@ -143,7 +143,7 @@ fn subject_right(message: &str) -> Option<String> {
         .0
         .split_once(" on ")?;
     let resource = match resource.strip_prefix("subject ") {
-        Some(subject) => format!("--subject {}", quoted(subject)),
+        Some(subject) => format!("--subject {}", argument(subject, "SUBJECT")),
         None if resource == "the cluster" => "--cluster".into(),
         // The refusal of an id does not reveal its subjects.
         None => "--subject SUBJECT".into(),
@@ -186,22 +186,22 @@ fn right(code: ErrorCode, subject: &str, command: &str, user: &str) -> Option<St
         }
         ErrorCode::TopicAuthorizationFailed => (on_topic(command), topic_in(subject)),
         ErrorCode::GroupAuthorizationFailed => {
-            let group = after(subject, "group ").unwrap_or("GROUP");
+            let group = name_after(subject, "group ", "GROUP");
             let operation = if subject.starts_with(CONFIGS_SUBJECT) {
                 "describe-configs"
             } else {
                 on_group(command)
             };
-            (operation, format!("--group {}", quoted(group)))
+            (operation, format!("--group {group}"))
         }
         ErrorCode::TransactionalIdAuthorizationFailed => {
-            let id = after(subject, "transactional id ").unwrap_or("ID");
+            let id = name_after(subject, "transactional id ", "ID");
             let operation = if command == "produce" {
                 "write"
             } else {
                 "describe"
             };
-            (operation, format!("--transactional-id {}", quoted(id)))
+            (operation, format!("--transactional-id {id}"))
         }
         // The option --rate changes the configuration of the broker.
         ErrorCode::ClusterAuthorizationFailed
@@ -243,7 +243,18 @@ fn topic_in(subject: &str) -> String {
         let (topic, partition) = subject.split_whitespace().last()?.rsplit_once('-')?;
         partition.parse::<u32>().is_ok().then_some(topic)
     });
-    quoted(named.unwrap_or("TOPIC"))
+    argument(named.unwrap_or_default(), "TOPIC")
+}
+
+/// The name after `mark`, which can have blanks, as an argument that grants no right on any other name.
+fn name_after(subject: &str, mark: &str, placeholder: &str) -> String {
+    let mut name = subject.split_once(mark).map_or("", |(_, rest)| rest);
+    if subject.starts_with("offset of ") {
+        name = name
+            .rsplit_once(" in ")
+            .map_or(name, |(name, _partition)| name);
+    }
+    argument(name, placeholder)
 }
 
 /// The word after `mark`.
@@ -319,6 +330,25 @@ fn on_cluster(command: &str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tip_grants_a_right_on_exactly_the_denied_group() {
+        for (subject, resource) in [
+            ("group billing service", "--group 'billing service'"),
+            ("offset of group a in b in orders-0", "--group 'a in b'"),
+            ("group * x", "--group GROUP"),
+            ("offsets of group a*", "--group GROUP"),
+        ] {
+            let tip = right(
+                ErrorCode::GroupAuthorizationFailed,
+                subject,
+                "consume",
+                "bob",
+            )
+            .unwrap();
+            assert!(tip.ends_with(resource), "{tip}");
+        }
+    }
 
     #[test]
     fn tip_has_the_command_that_grants_the_right() {

@@ -8,14 +8,12 @@ use tokio::time::sleep;
 
 use crate::Client;
 use crate::cluster::Topics;
+use crate::leaders::FAILOVER;
 use crate::offsets::{IsolationLevel, OffsetSpec, all_found};
 use klamm_base::ErrorCode;
 use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, Offset, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
-
-/// The partitions of a killed leader have new ones within this time.
-const FAILOVER: Duration = Duration::from_millis(300);
 
 /// Offsets of a partition: `earliest ≤ latest`, and `latest` is the offset after the last readable
 /// record.

@@ -6,12 +6,14 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use parking_lot::Mutex;
+use tokio::time::timeout;
 
 use super::created::CreatedTopics;
 use super::metadata::{ClusterMetadata, Topic};
@@ -24,6 +26,9 @@ use klamm_network::connection::Connection;
 use klamm_network::connection::{ClientError, ClientOptions};
 use klamm_network::peer::handshake::cluster_id_at;
 use klamm_protocol::ApiRequest;
+
+/// A frozen broker accepts connections, and never answers. Its attempt continues beside the next one.
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_secs(2);
 
 /// A client of a cluster. Cheap until the first request: connections are opened when needed.
 pub struct Client {
@@ -227,10 +232,19 @@ impl Client {
                 all
             };
             let mut tried = Vec::new();
-            for address in &addresses {
-                match self.open(address).await {
-                    Ok(connection) => return Ok(connection),
-                    Err(error) => tried.push(error),
+            let (mut untried, mut attempts) = (addresses.iter(), FuturesUnordered::new());
+            loop {
+                attempts.extend(untried.next().map(|address| self.open(address)));
+                let patience = if untried.len() > 0 {
+                    NEXT_ADDRESS_AFTER
+                } else {
+                    Duration::MAX
+                };
+                match timeout(patience, attempts.next()).await {
+                    Ok(Some(Ok(connection))) => return Ok(connection),
+                    Ok(Some(Err(error))) => tried.push(error),
+                    Ok(None) => break,
+                    Err(_) => {}
                 }
             }
             Err(if tried.len() == 1 {

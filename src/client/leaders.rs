@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::cluster::{Client, Topics};
 use klamm_base::ErrorCode;
@@ -17,6 +17,24 @@ use klamm_network::connection::Connection;
 
 /// With default configs, a cluster has replaced a silent leader by then.
 const CONNECTING: Duration = Duration::from_secs(4);
+
+/// The partitions of a killed leader have new ones within this time.
+pub(crate) const FAILOVER: Duration = Duration::from_millis(300);
+
+/// The brokers of a cluster.
+pub struct Surveyed {
+    pub listed: Vec<BrokerId>,
+    /// The listed ones that this client cannot reach.
+    pub unreachable: Vec<(BrokerId, ClientError)>,
+}
+
+impl Surveyed {
+    pub fn reachable(&self) -> Vec<BrokerId> {
+        let mut ids = self.listed.clone();
+        ids.retain(|id| self.unreachable.iter().all(|(other, _)| other != id));
+        ids
+    }
+}
 
 /// The response of each partition's leader.
 pub type PerPartition<A> = BTreeMap<TopicPartition, Result<A, ErrorCode>>;
@@ -81,6 +99,34 @@ impl Client {
                 Some((id, error))
             });
             join_all(attempts).await.into_iter().flatten().collect()
+        })
+    }
+
+    /// The brokers for a request that goes to all. One that has just failed is left out as soon as the cluster has
+    /// given it up, which is long before a request to it times out.
+    pub fn survey_brokers(&self) -> BoxFuture<'_, Result<Surveyed, ClientError>> {
+        Box::pin(async move {
+            let mut listed = Vec::from_iter(
+                self.metadata(Topics::None, false)
+                    .await?
+                    .brokers
+                    .into_keys(),
+            );
+            let mut unreachable = self.unreachable(&listed).await;
+            if !unreachable.is_empty() {
+                sleep(FAILOVER).await;
+                listed = Vec::from_iter(
+                    self.metadata(Topics::None, false)
+                        .await?
+                        .brokers
+                        .into_keys(),
+                );
+                unreachable.retain(|(id, _)| listed.contains(id));
+            }
+            Ok(Surveyed {
+                listed,
+                unreachable,
+            })
         })
     }
 

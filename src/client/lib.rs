@@ -64,6 +64,6 @@ pub mod watch;
 pub use cluster::Client;
 pub use consumer::Consumer;
 pub use klamm_base::words;
-pub use leaders::PerPartition;
+pub use leaders::{PerPartition, Surveyed};
 pub use metadata::ClusterMetadata;
 pub use producer::Producer;

@@ -18,7 +18,9 @@ use kafka_protocol::messages::{
 };
 
 use crate::PerPartition;
+use crate::bounds::bounds;
 use crate::cluster::{Client, topic_name};
+use crate::offsets::IsolationLevel;
 use crate::problem::outcome;
 use klamm_base::ErrorCode;
 use klamm_base::cold::ColdCollect;
@@ -213,7 +215,49 @@ impl Client {
         let timeout_ms = self.change_timeout_ms();
         let ask = |connection, rows| ask_to_delete(connection, rows, timeout_ms);
         let answers = self.ask_leaders(before, ask).await?;
-        let compacted = self.refused_as_compacted(&answers).await;
+        Ok(self.explain_deletions(answers).await)
+    }
+
+    /// What [`Self::delete_records`] would return. Kafka has no request that only validates a deletion.
+    pub async fn preview_deletion_of_records(
+        &self,
+        before: Vec<(TopicPartition, Offset)>,
+        own: OwnTopics,
+    ) -> Result<BTreeMap<TopicPartition, Result<Offset, ClientError>>, DeleteError> {
+        self.check_deletion_of_records(&before, own).await?;
+        let partitions = Vec::from_iter(before.iter().map(|(partition, _)| partition.clone()));
+        let logs = bounds(self, &partitions, IsolationLevel::ReadUncommitted).await?;
+        let compacted = self
+            .compacted_among(partitions.iter().map(|it| &*it.topic).cold_collect())
+            .await;
+        let mut answers = PerPartition::new();
+        for (partition, offset) in before {
+            let first = match logs.get(&partition) {
+                _ if coordinator_topics::content(&partition.topic).is_some() => {
+                    Err(ErrorCode::InvalidTopicException)
+                }
+                _ if compacted.contains(&*partition.topic) => Err(ErrorCode::PolicyViolation),
+                Some(log) if offset == HIGH_WATERMARK => Ok(log.latest),
+                Some(log) if (0..=log.latest).contains(&offset) => Ok(offset.max(log.earliest)),
+                _ => Err(ErrorCode::OffsetOutOfRange),
+            };
+            answers.insert(partition, first);
+        }
+        Ok(self.explain_deletions(answers).await)
+    }
+
+    /// The response has only error codes.
+    async fn explain_deletions(
+        &self,
+        answers: PerPartition<Offset>,
+    ) -> BTreeMap<TopicPartition, Result<Offset, ClientError>> {
+        let refused = answers
+            .iter()
+            .filter(|(_, answer)| **answer == Err(ErrorCode::PolicyViolation));
+        let names = refused
+            .map(|(partition, _)| &*partition.topic)
+            .cold_collect();
+        let compacted = self.compacted_among(names).await;
         let explained = |(partition, answer): (TopicPartition, Result<Offset, ErrorCode>)| {
             let result = answer.map_err(|code| {
                 let reason = match code {
@@ -225,11 +269,11 @@ impl Client {
             });
             (partition, result)
         };
-        Ok(answers.into_iter().map(explained).cold_collect())
+        answers.into_iter().map(explained).cold_collect()
     }
 
     /// The checks that come before any record is deleted.
-    pub async fn check_deletion_of_records(
+    async fn check_deletion_of_records(
         &self,
         before: &[(TopicPartition, Offset)],
         own: OwnTopics,
@@ -243,11 +287,8 @@ impl Client {
         Ok(self.check_online(before).await?)
     }
 
-    /// The topics whose `cleanup.policy` prevents deletion. The response has only an error code.
-    async fn refused_as_compacted(&self, answers: &PerPartition<Offset>) -> BTreeSet<String> {
-        let refused = answers.iter();
-        let refused = refused.filter(|it| *it.1 == Err(ErrorCode::PolicyViolation));
-        let names: BTreeSet<&str> = refused.map(|it| &*it.0.topic).cold_collect();
+    /// The topics whose `cleanup.policy` prevents deletion.
+    async fn compacted_among(&self, names: BTreeSet<&str>) -> BTreeSet<String> {
         if names.is_empty() {
             return BTreeSet::new();
         }

@@ -21,7 +21,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::cluster::{Client, Topics, topic_name};
+use super::cluster::{Client, topic_name};
 use super::coordinator::Coordinated;
 use super::leaders::PerPartition;
 use klamm_base::cold::ColdSort;
@@ -95,12 +95,17 @@ impl Client {
         &self,
         filter: &TransactionFilter,
     ) -> Result<Vec<ListedTransaction>, ClientError> {
-        self.retrying(async || self.try_list_transactions(filter).await)
-            .await
+        self.retrying(async || {
+            self.transactions_at(&self.survey_brokers().await?.listed, filter)
+                .await
+        })
+        .await
     }
 
-    async fn try_list_transactions(
+    /// The transactional ids that these brokers coordinate.
+    pub async fn transactions_at(
         &self,
+        brokers: &[klamm_base::ids::BrokerId],
         filter: &TransactionFilter,
     ) -> Result<Vec<ListedTransaction>, ClientError> {
         let request = ListTransactionsRequest::default()
@@ -115,8 +120,7 @@ impl Client {
             .with_producer_id_filters(filter.producer_ids.iter().map(|id| (*id).into()).collect())
             .with_duration_filter(filter.longer_than_ms.unwrap_or(-1))
             .with_transactional_id_pattern(filter.id_pattern.clone().map(StrBytes::from_string));
-        let brokers = self.metadata(Topics::None, false).await?.brokers;
-        let lists = brokers.keys().map(async |id| {
+        let lists = brokers.iter().map(async |id| {
             let connection = self.broker(*id).await?;
             let response = connection.send(&request).await?;
             if let Some(code) = response.error_code.err() {

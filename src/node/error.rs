@@ -11,7 +11,7 @@ use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::bind::BindError;
 use klamm_base::ids::BrokerId;
-use klamm_base::remedy::access_to_data_dir;
+use klamm_base::remedy::{access_to_data_dir, explained};
 use klamm_controller::quorum::QuorumError;
 use klamm_network::connection::Address;
 use klamm_network::peer::Rejection;
@@ -78,7 +78,7 @@ pub enum StartError {
     Stopped,
     #[error("cannot set aside the unused cluster in {}: {source}. Start again with an empty directory", dir.display())]
     SetAside { dir: PathBuf, source: io::Error },
-    #[error("cannot read or write the cluster secret in {}: {source}", dir.display())]
+    #[error("cannot read or write the cluster secret in {}: {}", dir.display(), explained(source, dir))]
     Secret { dir: PathBuf, source: io::Error },
     #[error("cannot use {}, which is needed until the node has joined: {source}", path.display())]
     Joining { path: PathBuf, source: io::Error },

@@ -6,35 +6,42 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
+use klamm_base::ApiError;
 use klamm_base::concerns::Concern;
-use klamm_base::{ApiError, ErrorCode};
 use klamm_broker::Broker;
 
 const KIND: &str = "missing-topic";
 /// Longest time to delay the ready line for the other nodes. They may be waiting for it.
 const FORMING: Duration = Duration::from_secs(20);
-const SOON: Duration = Duration::from_millis(200);
+const SOON: Duration = Duration::from_millis(100);
 const LATER: Duration = Duration::from_secs(3);
 
 /// Returns a sentence for each topic that is still missing.
 pub(super) async fn create(broker: &Broker) -> Vec<String> {
     let deadline = Instant::now() + FORMING;
+    // Otherwise the first node would lead all partitions, and hold those with one replica.
+    while !broker.missing_first_topics().is_empty()
+        && is_forming(broker)
+        && Instant::now() < deadline
+    {
+        sleep(SOON).await;
+    }
     loop {
-        let image = broker.metadata.image();
-        let is_forming =
-            image.unregistered_nodes() > 0 || image.brokers().values().any(|it| it.fenced);
         let failed = broker.create_first_topics().await;
-        let may_pass = |error: &ApiError| {
-            error.code.is_retriable()
-                || (is_forming && error.code == ErrorCode::InvalidReplicationFactor)
-        };
-        if !failed.iter().any(|(_, error)| may_pass(error)) || Instant::now() >= deadline {
+        if !failed.iter().any(|(_, error)| error.code.is_retriable()) || Instant::now() >= deadline
+        {
             let problems = report(broker, failed);
             problems.iter().for_each(|problem| warn!("{problem}"));
             return problems;
         }
         sleep(SOON).await;
     }
+}
+
+fn is_forming(broker: &Broker) -> bool {
+    let image = broker.metadata.image();
+    let mut nodes = image.brokers().values();
+    image.unregistered_nodes() > 0 || nodes.any(|node| node.fenced && node.holds_partitions())
 }
 
 pub(super) async fn keep_trying(broker: Arc<Broker>) {

@@ -13,6 +13,8 @@ fn dry_runs_of_deletions_change_nothing() {
     ]);
     let at = Terminal::at(&node);
     at.file("order.avsc", r#""string""#);
+    at.file("name.avsc", r#"{"type":"fixed","name":"Name","size":1}"#);
+    at.file("person.avsc", r#"{"type":"array","items":"Name"}"#);
     at.ok("topic create orders");
     at.ok_with("a\nb\nc\n", "produce orders");
     for line in [
@@ -21,6 +23,9 @@ fn dry_runs_of_deletions_change_nothing() {
         "acl allow alice read orders",
         "quota set alice --produce 1MB",
         "schema register orders-value order.avsc",
+        "topic create users --config cleanup.policy=compact",
+        "schema register name name.avsc",
+        "schema register person person.avsc --reference Name=name@1",
     ] {
         at.ok(line);
     }
@@ -75,6 +80,8 @@ fn dry_runs_of_deletions_change_nothing() {
             "OFFSET_OUT_OF_RANGE",
         ),
         ("group delete other", "does not exist"),
+        ("topic delete-records users --all", "POLICY_VIOLATION"),
+        ("schema delete name", "is referenced"),
     ] {
         at.fails(1, &format!("{line} --dry-run"), &[says]);
     }

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use crate::cli::served::Served;
 use crate::cli::terminal::{Terminal, words};
@@ -114,4 +115,34 @@ fn topics_are_listed_without_the_numbers_of_an_unreachable_node() {
         ran.stderr.contains(&format!("advertises {nowhere}")),
         "{ran:?}"
     );
+    let connections = at.run(&format!("cluster connections --over 0.1 -b {outer}"));
+    assert!(connections.stdout.contains("Node:2"), "{connections:?}");
+    for ran in [
+        connections,
+        at.run(&format!("group list -b {outer}")),
+        at.run(&format!("transaction list -b {outer}")),
+    ] {
+        assert!(
+            ran.code == Some(3) && ran.stderr.contains(&nowhere),
+            "{ran:?}"
+        );
+    }
+}
+
+#[test]
+fn lists_do_not_wait_for_a_frozen_node() {
+    let cluster = Cluster::start(3, &[]);
+    let at = Terminal::of(format!(
+        "{},{}",
+        cluster.nodes[2].bootstrap(),
+        cluster.nodes[0].bootstrap()
+    ));
+    at.ok("topic create orders --partitions 3");
+    cluster.nodes[2].pause();
+    let began = Instant::now();
+    wait_until("the groups are listed", || {
+        at.run("group list --timeout 300").code == Some(0)
+    });
+    assert!(at.ok("topic list --timeout 300").contains("orders"));
+    assert!(began.elapsed() < Duration::from_secs(200));
 }

@@ -67,6 +67,11 @@ pub trait System: Sync {
         None
     }
 
+    /// The mounts that this process sees, in the form of Linux's `mountinfo`. Empty if they are unknown.
+    fn mounts(&self) -> String {
+        String::new()
+    }
+
     // Files
 
     /// Opens a file whose writes are durable when they return. With `None`, the caller must sync after each

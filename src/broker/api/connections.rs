@@ -75,7 +75,11 @@ fn describe(id: u64, session: &Session) -> OpenConnection {
         id,
         address: session.peer,
         listener: session.listener.to_string(),
-        principal: session.principal().to_string(),
+        // Nodes prove the cluster secret instead of logging in.
+        principal: match session.node() {
+            Some(node) => format!("Node:{}", node.id),
+            None => session.principal().to_string(),
+        },
         client_id: session.client_id().to_owned(),
         software_name: software.map(|it| it.name.clone()),
         software_version: software.map(|it| it.version.clone()),

@@ -67,7 +67,7 @@ fn count<T: FromStr + Default + PartialOrd>(
 }
 
 impl FirstTopic {
-    pub(super) fn to_request(&self) -> CreatableTopic {
+    fn to_request(&self) -> CreatableTopic {
         let configs = self.cleanup_policy.iter().map(|policy| {
             CreatableTopicConfig::default()
                 .with_name(POLICY.into())
@@ -127,7 +127,14 @@ impl Broker {
         failed
     }
 
-    fn missing_first_topics(&self) -> Vec<FirstTopic> {
+    pub(super) fn is_first_topic(&self, name: &str) -> bool {
+        self.first_topics
+            .lock()
+            .iter()
+            .any(|topic| topic.name == name)
+    }
+
+    pub fn missing_first_topics(&self) -> Vec<FirstTopic> {
         let image = self.metadata.image();
         let mut topics = self.first_topics.lock();
         topics.retain(|topic| image.topic(&topic.name).is_none());

@@ -50,12 +50,20 @@ impl Broker {
             let refused = |name| (name, ErrorCode::LeaderNotAvailable);
             return names.into_iter().map(refused).collect();
         }
+        // The node is about to create these, with their own partitions and replicas.
+        let (awaited, names): (Vec<Arc<str>>, Vec<Arc<str>>) = names
+            .into_iter()
+            .partition(|name| self.is_first_topic(name));
+        let awaited = awaited
+            .into_iter()
+            .map(|name| (name, ErrorCode::LeaderNotAvailable));
         let (claimed, names): (Vec<Arc<str>>, Vec<Arc<str>>) = names
             .into_iter()
             .partition(|name| self.claimant(name).is_some());
         let claimed = claimed
             .into_iter()
-            .map(|name| (name, ErrorCode::UnknownTopicOrPartition));
+            .map(|name| (name, ErrorCode::UnknownTopicOrPartition))
+            .chain(awaited);
         if names.is_empty() {
             return claimed.collect();
         }
@@ -170,10 +178,6 @@ impl Broker {
     }
 
     fn missing_topic(&self, name: &str) -> CreatableTopic {
-        // A client may ask for it before the node has created it.
-        if let Some(topic) = self.first_topics.lock().iter().find(|it| it.name == name) {
-            return topic.to_request();
-        }
         let topic =
             CreatableTopic::default().with_name(TopicName(StrBytes::from_string(name.to_owned())));
         let config = self.config();

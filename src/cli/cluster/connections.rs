@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::connect::seconds;
 use crate::error::{CliError, Result};
+use crate::outcome::ask_reachable;
 use crate::output::{Format, Table, note, or_dash};
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
@@ -66,7 +67,12 @@ struct Row {
 }
 
 impl Connections {
-    pub async fn run(self, client: &Client, format: Format) -> Result {
+    pub async fn run(mut self, client: &Client, format: Format) -> Result {
+        let mut completeness = Ok(());
+        if self.http.is_none() && self.broker.is_empty() {
+            (self.broker, completeness) =
+                ask_reachable(client, async |brokers| Ok(brokers.to_vec())).await?;
+        }
         let before = self.list(client).await?;
         sleep(self.over).await;
         let after = self.list(client).await?;
@@ -86,7 +92,8 @@ impl Connections {
             rows.extend(changes(before, after, self.over));
         }
         rows.sort_by(|a, b| b.traffic().total_cmp(&a.traffic()));
-        format.print(&rows, || table(&rows))
+        format.print(&rows, || table(&rows))?;
+        completeness
     }
 
     async fn list(&self, client: &Client) -> Result<Vec<OpenConnections>> {
@@ -94,11 +101,7 @@ impl Connections {
             return Ok(vec![ask(listener).await?]);
         }
         let brokers = client.metadata(Topics::None, false).await?.brokers;
-        let all = || brokers.keys().copied().collect();
-        let wanted: BTreeSet<BrokerId> = match self.broker.is_empty() {
-            true => all(),
-            false => self.broker.iter().copied().collect(),
-        };
+        let wanted = BTreeSet::from_iter(self.broker.iter().copied());
         let lists = wanted.into_iter().map(async |id| {
             let Some(broker) = brokers.get(&id) else {
                 return Err(ClientError::UnknownBroker(id).into());

@@ -12,7 +12,7 @@ use crate::outcome::show;
 use crate::output::{Format, Table, or_dash};
 use klamm_base::ids::BrokerId;
 use klamm_client::Client;
-use klamm_client::cluster::{Topics, topic_name};
+use klamm_client::cluster::topic_name;
 use klamm_client::log_dirs::{Dir, dirs_of};
 use klamm_client::words::size;
 use klamm_network::connection::ClientError;
@@ -56,13 +56,7 @@ impl LogDirs {
     }
 
     async fn brokers(&self, client: &Client) -> Result<BTreeSet<BrokerId>> {
-        let present: BTreeSet<BrokerId> = client
-            .metadata(Topics::None, false)
-            .await?
-            .brokers
-            .keys()
-            .copied()
-            .collect();
+        let present = BTreeSet::from_iter(client.survey_brokers().await?.listed);
         let wanted: BTreeSet<BrokerId> = self.broker.iter().copied().collect();
         match wanted.difference(&present).next() {
             Some(missing) => Err(ClientError::UnknownBroker(*missing).into()),

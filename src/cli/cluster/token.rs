@@ -14,7 +14,6 @@ use crate::output::{Format, note};
 use klamm_base::ErrorCode;
 use klamm_base::words::quoted;
 use klamm_client::Client;
-use klamm_client::cluster::Topics;
 use klamm_network::connection::Address;
 use klamm_network::peer::own_address::is_loopback;
 use klamm_network::peer::secret::{Secret, Secrets};
@@ -75,8 +74,9 @@ impl Token {
             let text = || format!("Wrote a new secret and the current one to {path}.\n{steps}");
             return format.print(&serde_json::json!({ "file": path }), text);
         }
-        let brokers = client.metadata(Topics::None, false).await?.brokers;
-        let ports = brokers.values().map(|it| it.address.port);
+        let brokers = client.registered_brokers().await?;
+        // Also those of stopped nodes, which an empty node at their address would replace.
+        let ports = brokers.values().map(|it| it.broker.address.port);
         let last_port = ports.fold(port, u16::max);
         let mut answer = answer(
             &address,
@@ -142,7 +142,16 @@ fn write(path: &Path, secrets: &Secrets) -> Result {
     let mut options = OpenOptions::new();
     let file = options.write(true).create_new(true).mode(0o600).open(path);
     file.and_then(|mut file| file.write_all(secrets.to_text().as_bytes()))
-        .map_err(CliError::file("create", path))
+        .map_err(|error| match error.kind() {
+            std::io::ErrorKind::AlreadyExists => CliError::failed_with_tip(
+                format!(
+                    "{} exists, and may have the only copy of another secret",
+                    path.display()
+                ),
+                "name a new file with --to",
+            ),
+            _ => CliError::file("create", path)(error),
+        })
 }
 
 /// How the cluster is secured.
@@ -170,7 +179,10 @@ fn answer(
         Security::Configured => "klamm serve --config klamm.toml",
     };
     let join = match file {
-        Some(file) => format!("--join {address} --secret-file {}", file.display()),
+        Some(file) => format!(
+            "--join {address} --secret-file {}",
+            quoted(&file.to_string_lossy())
+        ),
         None if is_local && security == Security::None => format!("--join {address}"),
         None => format!("--join {address}/{secret}"),
     };

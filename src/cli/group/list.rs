@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::connect::existing_topic;
 use crate::error::Result;
+use crate::outcome::ask_reachable;
 use crate::output::{Format, Table, lines, note, or_dash};
 use klamm_base::ErrorCode;
 use klamm_client::Client;
@@ -59,7 +60,16 @@ struct Row {
 
 impl List {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        let groups = client.list_groups().await?;
+        let (groups, completeness) =
+            ask_reachable(client, async |brokers| client.groups_at(brokers).await).await?;
+        if groups.is_empty() && completeness.is_err() {
+            return completeness;
+        }
+        self.show(client, format, groups).await?;
+        completeness
+    }
+
+    async fn show(&self, client: &Client, format: Format, groups: Vec<ListedGroup>) -> Result {
         let none_at_all = groups.is_empty();
         let mut rows: Vec<Row> = groups
             .into_iter()

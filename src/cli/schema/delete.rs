@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::lookup;
 use crate::choice::confirm_deletion;
-use crate::error::Result;
+use crate::error::{CliError, Result};
 use crate::output::{Format, lines};
 use klamm_client::registry::{Registry, RegistryError, Version};
 use klamm_client::words::list;
@@ -41,7 +41,9 @@ impl Delete {
     pub async fn run(self, registry: &Registry, format: Format) -> Result {
         let (subject, versions) = (&self.subject, self.versions(registry).await?);
         let version = self.version.map(|_| versions[0]);
-        if !self.dry_run {
+        if self.dry_run {
+            check_references(registry, subject, &versions).await?;
+        } else {
             self.delete(registry, &versions, version).await?;
         }
         let answer = json!({
@@ -104,4 +106,21 @@ impl Delete {
             None => Err(lookup::no_version(subject, wanted, &all)),
         }
     }
+}
+
+/// A registry deletes no version to which another schema refers.
+async fn check_references(registry: &Registry, subject: &str, versions: &[i32]) -> Result {
+    for &version in versions {
+        let ids = registry.referenced_by(subject, version).await?;
+        if !ids.is_empty() {
+            return Err(CliError::failed_with_tip(
+                format!(
+                    "version {version} of subject {subject} is referenced by the schemas with the ids {}",
+                    list(ids)
+                ),
+                "delete the schemas that refer to it first",
+            ));
+        }
+    }
+    Ok(())
 }

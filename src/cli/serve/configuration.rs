@@ -8,12 +8,13 @@ use super::mounts::Container;
 use super::secure::{self, Options, Security};
 use super::{ServeArgs, copy, temporary};
 use crate::startup::given::Given;
-use crate::startup::image;
 use crate::startup::kafka_variables::KafkaVariables;
 use crate::{config_import, files, startup};
 use klamm_base::concerns::Concern;
 use klamm_base::config::protection::Protection;
 use klamm_base::config::{BrokerConfig, Inputs, Settings, load};
+use klamm_base::image;
+use klamm_base::system::system;
 use klamm_base::words::quoted;
 use klamm_broker::cluster_view::first_topics::FirstTopic;
 use klamm_network::peer::secret::Secrets;
@@ -188,7 +189,7 @@ fn check_mounts(
     is_temporary: bool,
 ) -> Result<Vec<Concern>, String> {
     let container = Container {
-        mounts: &std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default(),
+        mounts: &system().mounts(),
         environment,
         data_dirs,
         exists: &Path::exists,

@@ -170,6 +170,15 @@ pub fn run(mut args: ServeArgs) -> ExitCode {
         Ok(configuration) => configuration,
         Err(problem) => return wrong(problem),
     };
+    let first_users: Result<Vec<_>, String> = args
+        .add_scram
+        .iter()
+        .map(|user| first_users::records(user))
+        .collect();
+    let first_users = match first_users {
+        Ok(records) => records.concat(),
+        Err(problem) => return wrong(format!("error: {problem}")),
+    };
     let warnings = configuration.warnings.clone();
     if args.check {
         for warning in warnings {
@@ -183,15 +192,6 @@ pub fn run(mut args: ServeArgs) -> ExitCode {
             None => ExitCode::SUCCESS,
         };
     }
-    let first_users: Result<Vec<_>, String> = args
-        .add_scram
-        .iter()
-        .map(|user| first_users::records(user))
-        .collect();
-    let first_users = match first_users {
-        Ok(records) => records.concat(),
-        Err(problem) => return wrong(format!("error: {problem}")),
-    };
     let password = args
         .add_scram
         .iter()

@@ -5,8 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::startup::image;
 use klamm_base::concerns::Concern;
+use klamm_base::image;
 
 /// The kind of the problem in the status.
 pub(super) const KIND: &str = "unused-mount";
@@ -47,7 +47,7 @@ const CONFIG_FILES: [&str; 5] = [
 
 /// What the node has and uses.
 pub(super) struct Container<'a> {
-    /// The text of /proc/self/mountinfo.
+    /// See [`klamm_base::system::System::mounts`].
     pub mounts: &'a str,
     pub environment: &'a [(String, String)],
     pub data_dirs: &'a [String],
@@ -62,17 +62,24 @@ pub(super) enum Unused {
 
 impl Container<'_> {
     pub(super) fn unused_mounts(&self) -> Vec<Unused> {
-        let mounts = Vec::from_iter(self.mounts.lines().filter_map(mount_point));
+        let mounts = Vec::from_iter(self.mounts.lines().filter_map(Mount::parse));
         let holder_of = |path: &Path| {
-            let holders = mounts.iter().filter(|mount| path.starts_with(mount));
-            holders.max_by_key(|mount| mount.as_os_str().len())
+            let holders = mounts.iter().filter(|mount| path.starts_with(&mount.point));
+            holders.max_by_key(|mount| mount.point.as_os_str().len())
         };
+        let with_data = self
+            .data_dirs
+            .iter()
+            .filter_map(|dir| holder_of(Path::new(dir)));
+        // The same volume may be mounted twice.
+        let mut known = Vec::from_iter(with_data.map(|mount| mount.source));
         let mut unused = Vec::new();
-        let mut with_configs = Vec::new();
         for folder in CONFIG_FOLDERS {
             for file in CONFIG_FILES.map(|name| Path::new(folder).join(name)) {
-                if let Some(mount) = holder_of(&file).filter(|_| (self.exists)(&file)) {
-                    with_configs.push(mount);
+                if let Some(mount) = holder_of(&file)
+                    && (self.exists)(&file)
+                {
+                    known.push(mount.source);
                     unused.push(Unused::Configs(file));
                 }
             }
@@ -80,18 +87,10 @@ impl Container<'_> {
         let places = self.data_of_kafka();
         for mount in &mounts {
             let is_for_data =
-                |place: &&Path| mount.starts_with(place) || holder_of(place) == Some(mount);
-            let is_used = self
-                .data_dirs
-                .iter()
-                .any(|dir| holder_of(Path::new(dir)) == Some(mount));
-            let volume = Unused::Volume(mount.clone());
-            if places.iter().any(is_for_data)
-                && !is_used
-                && !with_configs.contains(&mount)
-                && !unused.contains(&volume)
-            {
-                unused.push(volume);
+                |place: &&Path| mount.point.starts_with(place) || holder_of(place) == Some(mount);
+            if places.iter().any(is_for_data) && !known.contains(&mount.source) {
+                known.push(mount.source);
+                unused.push(Unused::Volume(mount.point.clone()));
             }
         }
         unused
@@ -110,17 +109,29 @@ impl Container<'_> {
     }
 }
 
-/// Parses a line of `mountinfo`: `… … … root mount-point options … - type …`. `None` for what cannot be a volume.
-fn mount_point(line: &str) -> Option<PathBuf> {
-    let (mount, file_system) = line.split_once(" - ")?;
-    let mut fields = mount.split(' ').skip(3);
-    let (root, point) = (fields.next()?, fields.next()?);
-    let is_scratch = root == "/" && file_system.starts_with("tmpfs ");
-    // Containers with a read-only root get a /tmp for other reasons.
-    if is_scratch || point == "/" || point == "/tmp" {
-        return None;
+#[derive(PartialEq, Eq)]
+struct Mount<'a> {
+    point: PathBuf,
+    /// The device, and the path on it.
+    source: (&'a str, &'a str),
+}
+
+impl<'a> Mount<'a> {
+    /// Parses a line of `mountinfo`: `… … device root mount-point options … - type …`. `None` for what cannot be a volume.
+    fn parse(line: &'a str) -> Option<Self> {
+        let (mount, file_system) = line.split_once(" - ")?;
+        let mut fields = mount.split(' ').skip(2);
+        let (device, root, point) = (fields.next()?, fields.next()?, fields.next()?);
+        let is_scratch = root == "/" && file_system.starts_with("tmpfs ");
+        // Containers with a read-only root get a /tmp for other reasons.
+        if is_scratch || point == "/" || point == "/tmp" {
+            return None;
+        }
+        Some(Self {
+            point: point.replace(r"\040", " ").into(),
+            source: (device, root),
+        })
     }
-    Some(point.replace(r"\040", " ").into())
 }
 
 impl Unused {
@@ -152,7 +163,7 @@ impl Unused {
                     .extension()
                     .is_some_and(|extension| extension == "properties")
                 {
-                    "Convert it with `klamm config import FILE --to klamm.toml`. Mount the result instead, and name it in the variable KLAMM_CONFIG.".into()
+                    "Convert it with `klamm config import FILE --to klamm.toml`. Mount the result, name it in the variable KLAMM_CONFIG, and mount the old file no longer.".into()
                 } else {
                     "Set sasl.jaas.config, or create the first user with the variable KLAMM_ADD_SCRAM. Then remove the mount.".into()
                 },
@@ -171,8 +182,8 @@ mod tests {
             "1 0 0:1 / / rw - overlay overlay rw\n2 1 0:2 / /scratch rw - tmpfs tmpfs rw\n"
                 .to_owned();
         for volume in volumes.split_whitespace() {
-            mounts +=
-                &format!("3 1 8:1 /volumes/v/_data {volume} rw master:1 - ext4 /dev/sda1 rw\n");
+            let (name, point) = volume.split_once(':').unwrap_or((volume, volume));
+            mounts += &format!("3 1 8:1 /volumes/{name} {point} rw master:1 - ext4 /dev/sda1 rw\n");
         }
         let container = Container {
             mounts: &mounts,
@@ -229,6 +240,11 @@ mod tests {
                 "/var/lib/klamm",
             ),
             ("/var/lib/kafka/data", "", "/var/lib/kafka/data/klamm"),
+            (
+                "data:/var/lib/klamm data:/var/lib/kafka/data",
+                "",
+                "/var/lib/klamm",
+            ),
             ("/var/lib/klamm", "/var/lib/klamm", "/var/lib/klamm"),
             ("/var/lib/klamm", "/scratch/logs,,/", "/var/lib/klamm"),
         ] {

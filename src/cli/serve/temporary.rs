@@ -14,9 +14,9 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use crate::startup::given::Given;
-use crate::startup::image;
 use klamm_base::config::BrokerConfig;
 use klamm_base::config::load::is_unknown_variable;
+use klamm_base::image;
 // A file in each data directory, with a random id.
 use klamm_controller::quorum::recovery::founding::TEMPORARY as MARKER;
 

@@ -10,11 +10,12 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::given::Given;
-use super::{image, unwritable_data};
+use super::unwritable_data;
 use crate::config_import::variables::{self, ALLOW_EVERYONE, Translation};
 use klamm_base::config::load::variable_of;
 use klamm_base::config::protection::{DOWNGRADE, Protection};
 use klamm_base::config::{BrokerConfig, Inputs, Settings};
+use klamm_base::image;
 use klamm_base::replace_file::replace_file;
 use klamm_broker::cluster_view::first_topics::FirstTopic;
 use klamm_network::peer::kept_secret::KeptSecret;

@@ -2,7 +2,6 @@
 //! in the container of a node.
 
 pub mod given;
-pub mod image;
 pub mod kafka_variables;
 pub mod providers;
 

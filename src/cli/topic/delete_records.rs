@@ -14,13 +14,10 @@ use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
 use crate::partitions::TopicPartitions;
 use crate::when;
-use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_client::Client;
-use klamm_client::bounds::bounds;
 use klamm_client::offsets::{IsolationLevel, OffsetSpec, all_found};
 use klamm_client::topics::HIGH_WATERMARK;
-use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(
@@ -108,8 +105,7 @@ impl DeleteRecords {
         .await?;
         let own = super::own_topics(self.force);
         let answers = if self.dry_run {
-            client.check_deletion_of_records(&wanted, own).await?;
-            first_offsets_after(client, wanted).await?
+            client.preview_deletion_of_records(wanted, own).await?
         } else {
             client.delete_records(wanted, own).await?
         };
@@ -175,28 +171,6 @@ impl DeleteRecords {
             })
             .collect())
     }
-}
-
-/// The first offset that each partition would have.
-async fn first_offsets_after(
-    client: &Client,
-    wanted: Vec<(TopicPartition, Offset)>,
-) -> Result<BTreeMap<TopicPartition, Result<Offset, ClientError>>> {
-    let partitions = Vec::from_iter(wanted.iter().map(|(partition, _)| partition.clone()));
-    let logs = bounds(client, &partitions, IsolationLevel::ReadUncommitted).await?;
-    let mut answers = BTreeMap::new();
-    for (partition, offset) in wanted {
-        let first = match logs.get(&partition) {
-            Some(log) if offset == HIGH_WATERMARK => Ok(log.latest),
-            Some(log) if (0..=log.latest).contains(&offset) => Ok(offset.max(log.earliest)),
-            _ => Err(ClientError::refused(
-                format!("partition {partition}"),
-                ErrorCode::OffsetOutOfRange,
-            )),
-        };
-        answers.insert(partition, first);
-    }
-    Ok(answers)
 }
 
 fn offsets_of(text: &str) -> Result<Vec<(TopicPartition, Offset)>, String> {

@@ -6,6 +6,7 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::error::Result;
+use crate::outcome::ask_reachable;
 use crate::output::{Format, Table, note};
 use klamm_base::ids::ProducerId;
 use klamm_base::units;
@@ -75,7 +76,10 @@ impl List {
                 .map(|time| i64::try_from(time.as_millis()).unwrap_or(i64::MAX)),
             id_pattern: self.id_pattern,
         };
-        let listed = client.list_transactions(&filter).await?;
+        let (listed, completeness) = ask_reachable(client, async |brokers| {
+            client.transactions_at(brokers, &filter).await
+        })
+        .await?;
         let rows = listed.into_iter().map(|it| Row {
             transactional_id: it.transactional_id,
             coordinator: it.coordinator,
@@ -83,14 +87,15 @@ impl List {
             state: it.state,
         });
         let rows: Vec<Row> = rows.collect();
-        if rows.is_empty() && !format.is_json() {
+        if rows.is_empty() && completeness.is_ok() && !format.is_json() {
             note(if all {
                 "There are no transactional ids."
             } else {
                 "No matching transactional ids."
             });
         }
-        format.print(&rows, || table(&rows))
+        format.print(&rows, || table(&rows))?;
+        completeness
     }
 }
 

@@ -12,11 +12,11 @@ use kafka_protocol::messages::{
 };
 
 use super::group_id;
-use crate::cluster::{Client, Topics, topic_name};
+use crate::cluster::{Client, topic_name};
 use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
 use klamm_base::cold::ColdSort;
-use klamm_base::ids::TopicPartition;
+use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::supplement::DeleteGroupsResponse;
 
@@ -34,12 +34,13 @@ impl Client {
     /// Returns all groups of the cluster by name. Each broker lists the groups that it coordinates.
     /// Waits for coordinators that are still loading.
     pub async fn list_groups(&self) -> Result<Vec<ListedGroup>, ClientError> {
-        self.retrying(async || self.try_list_groups().await).await
+        self.retrying(async || self.groups_at(&self.survey_brokers().await?.listed).await)
+            .await
     }
 
-    async fn try_list_groups(&self) -> Result<Vec<ListedGroup>, ClientError> {
-        let brokers = self.metadata(Topics::None, false).await?.brokers;
-        let lists = brokers.keys().map(async |id| {
+    /// The groups that these brokers coordinate.
+    pub async fn groups_at(&self, brokers: &[BrokerId]) -> Result<Vec<ListedGroup>, ClientError> {
+        let lists = brokers.iter().map(async |id| {
             let response = self
                 .broker(*id)
                 .await?

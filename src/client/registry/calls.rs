@@ -152,6 +152,15 @@ impl Registry {
         Ok(if_shown(self.get(&target).await)?.unwrap_or_default())
     }
 
+    /// The ids of the schemas that refer to a version, as far as the registry shows them.
+    pub async fn referenced_by(&self, subject: &str, version: i32) -> Result<Vec<i32>> {
+        let target = format!(
+            "/subjects/{}/versions/{version}/referencedby",
+            encoded(subject)
+        );
+        Ok(if_shown(self.get(&target).await)?.unwrap_or_default())
+    }
+
     /// The version of the subject that has this schema.
     pub async fn find(
         &self,

@@ -45,6 +45,10 @@ impl System for Native {
         Some(id.trim().to_owned())
     }
 
+    fn mounts(&self) -> String {
+        fs::read_to_string("/proc/self/mountinfo").unwrap_or_default()
+    }
+
     fn open_durable(&self, options: &OpenOptions, path: &Path) -> io::Result<Option<File>> {
         files::open_durable(options.clone(), path).map(Some)
     }

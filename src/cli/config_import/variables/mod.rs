@@ -114,12 +114,16 @@ impl Translator<'_> {
         let separators = value_of(TOPICS_SEPARATOR)
             .unwrap_or(",")
             .replace(r"$'\n'", "\n");
+        // This comma is part of a cleanup policy.
+        let list = list
+            .replace(":compact,delete", ":compact+delete")
+            .replace(":delete,compact", ":compact+delete");
         for entry in list.split(|c| c == '\n' || separators.contains(c)) {
             let entry = entry.trim().trim_matches(['"', '\'']);
             if entry.is_empty() {
                 continue;
             }
-            match entry.parse() {
+            match entry.replace(":compact+delete", ":compact,delete").parse() {
                 Ok(topic) => self.result.topics.push(topic),
                 Err(why) => self
                     .result

@@ -212,7 +212,7 @@ fn mistyped_variable_is_not_called_a_restriction_of_kafka() {
 #[test]
 fn topics_have_the_separator_of_their_variable() {
     for variables in [
-        "KAFKA_CREATE_TOPICS=a:1:1,b:2:1:compact,",
+        "KAFKA_CREATE_TOPICS=a:1:1:compact,delete,b:2:1:compact,",
         "KAFKA_CREATE_TOPICS=a:1:1;b:2:1:compact,delete KAFKA_CREATE_TOPICS_SEPARATOR=;",
     ] {
         let translation = translated(variables, &[]);

@@ -30,6 +30,7 @@ use klamm_base::config::BrokerConfig;
 use klamm_base::disk::RealDisk;
 use klamm_base::metadata::MetadataRecord;
 use klamm_base::metadata::access::{AccessImage, ScramMechanism};
+use klamm_base::remedy::explained;
 use klamm_base::replace_file::replace_file;
 use klamm_base::words::quoted;
 use klamm_network::peer::secret::{Secret, Secrets};
@@ -119,7 +120,11 @@ impl Security {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
             // Starting without security would open the data to everybody.
             Err(error) if path.parent().is_some_and(Path::is_dir) => {
-                return Err(format!("cannot read {}: {error}", path.display()));
+                return Err(format!(
+                    "cannot read {}: {}",
+                    path.display(),
+                    explained(&error, &path)
+                ));
             }
             Err(_) => None,
         };

@@ -46,11 +46,18 @@ function Partitions({ node, query }) {
     { title: "Topic", main: true, by: (it) => it.topic, cell: (it) => html`<a href=${href(it)}>${it.topic}</a>` },
     numbers("Partition", (it) => it.partition),
     { title: "Role", by: role, cell: (it) => html`<${State} tone=${tone(it)}>${role(it)}<//>` },
-    { title: "Directory", extra: true, by: (it) => it.log_dir ?? "", cell: (it) => html`<span class="clipped" title=${it.log_dir}>${it.log_dir}</span>` },
+    {
+      title: "Directory",
+      extra: true,
+      by: (it) => it.log_dir ?? "",
+      cell: (it) => html`<span class="clipped" title=${it.log_dir}>${it.log_dir}</span>`,
+    },
     numbers("Size", (it) => it.bytes, size),
   ];
   return html`<${Content} command=${klamm("cluster log-dirs", [], { broker: node.id, output: "json" })}>
-    <${Loaded} from=${loaded}>${(rows) => html`<${Filtered} label="Partitions" columns=${columns} query=${query} href=${href}
+    <${Loaded} from=${loaded}>${(
+      rows,
+    ) => html`<${Filtered} label="Partitions" columns=${columns} query=${query} href=${href}
       rows=${rows.toSorted((a, b) => a.is_internal - b.is_internal)} text=${(it) => `${it.topic} ${role(it)} ${it.log_dir}`} note=${plural(rows.length, "replica")} />`}<//>
   <//>`;
 }
@@ -62,7 +69,10 @@ function withRates(connections, previous) {
     const then = before.get(now.id);
     const seconds = then?.address === now.address && (now.age_ms - then.age_ms) / 1000;
     const perSecond = (field) => (seconds > 0 ? (now[field] - then[field]) / seconds : null);
-    return { ...now, rates: { requests: perSecond("requests"), received: perSecond("received_bytes"), sent: perSecond("sent_bytes") } };
+    return {
+      ...now,
+      rates: { requests: perSecond("requests"), received: perSecond("received_bytes"), sent: perSecond("sent_bytes") },
+    };
   });
 }
 
@@ -87,9 +97,12 @@ function Connections({ node, query }) {
     numbers("Received", (it) => it.rates.received, bytes, { extra: true }),
     numbers("Sent", (it) => it.rates.sent, bytes, { extra: true }),
   ];
-  const note = ({ total, rows }) => (total > rows.length ? `The oldest ${count(rows.length)} of ` : "") + plural(total, "connection");
+  const note = ({ total, rows }) =>
+    (total > rows.length ? `The oldest ${count(rows.length)} of ` : "") + plural(total, "connection");
   return html`<${Content} command=${klamm("cluster connections", [], { broker: node.id })}>
-    <${Loaded} from=${loaded}>${(data) => html`<${Filtered} label="Connections" columns=${columns} rows=${data.rows} query=${query}
+    <${Loaded} from=${loaded}>${(
+      data,
+    ) => html`<${Filtered} label="Connections" columns=${columns} rows=${data.rows} query=${query}
       text=${(it) => `${it.client_id} ${it.address} ${it.principal} ${software(it)}`} note=${note(data)} />`}<//>
   <//>`;
 }
@@ -100,9 +113,25 @@ function Configs({ node, query }) {
   const loaded = useLoad((signal) => api(path`nodes/${node.id}/configs`, { signal }), [node.id]);
   const isDefault = (it) => it.source === "default";
   const columns = [
-    { title: "Config", wrap: true, by: (it) => it.name, cell: (it) => html`<code title=${it.meaning}>${it.name}</code>` },
-    { title: "Value", main: true, wrap: true, cell: (it) => (it.is_secret ? html`<span class="muted">hidden</span>` : visible(it.value ?? "")) },
-    { title: "Source", extra: true, cell: (it) => (isDefault(it) ? html`<span class="muted">default</span>` : html`<${Badge} tone="accent">${SOURCES[it.source]}<//>`) },
+    {
+      title: "Config",
+      wrap: true,
+      by: (it) => it.name,
+      cell: (it) => html`<code title=${it.meaning}>${it.name}</code>`,
+    },
+    {
+      title: "Value",
+      wrap: true,
+      cell: (it) => (it.is_secret ? html`<span class="muted">hidden</span>` : visible(it.value ?? "")),
+    },
+    {
+      title: "Source",
+      extra: true,
+      cell: (it) =>
+        isDefault(it)
+          ? html`<span class="muted">default</span>`
+          : html`<${Badge} tone="accent">${SOURCES[it.source]}<//>`,
+    },
   ];
   return html`<${Content} command=${klamm("config describe", [], { broker: node.id, all: true })}>
     <${Loaded} from=${loaded}>${(rows) => html`<${Filtered} label="Configs" columns=${columns} query=${query}
@@ -121,7 +150,9 @@ export function Node({ name, tab = "", query }) {
   const loaded = useLoad((signal) => api("status", { signal }), [], 5000);
   const node = loaded.data?.status.nodes.find((it) => String(it.id) === name);
   const tabs = [...TABS].map(([part, [title]]) => [nodeLink(name, part), title, part === tab]);
-  const facts = node && html`${stateOf(node)}<span>${[`${node.host}:${node.port}`, node.role, node.rack && `rack ${node.rack}`].filter(Boolean).join(" · ")}</span>`;
+  const facts =
+    node &&
+    html`${stateOf(node)}<span>${[`${node.host}:${node.port}`, node.role, node.rack && `rack ${node.rack}`].filter(Boolean).join(" · ")}</span>`;
   const unknown = () => html`<${Empty} icon="search" title="Not found">The cluster has no node ${visible(name)}.<//>`;
   return html`<${Page} title="Node ${name}" parent=${["#/", "Overview"]} facts=${facts} tabs=${tabs}>
     ${node ? html`<${TABS.get(tab)?.[1] ?? Summary} node=${node} cluster=${loaded.data} query=${query} />` : html`<${Content}><${Loaded} from=${loaded}>${unknown}<//><//>`}

@@ -12,6 +12,13 @@ pub fn is_in(environment: &[(String, String)]) -> bool {
     has(environment, LISTENERS) || (has(environment, DATA) && has(environment, HTTP))
 }
 
+/// Like [`is_in`], for this process.
+pub fn is_current() -> bool {
+    let variables = [LISTENERS, DATA, HTTP].into_iter();
+    let own = variables.filter_map(|(name, _)| Some((name.to_owned(), std::env::var(name).ok()?)));
+    is_in(&Vec::from_iter(own))
+}
+
 pub fn has(environment: &[(String, String)], variable: Variable) -> bool {
     environment
         .iter()
@@ -29,7 +36,7 @@ mod tests {
 
     #[test]
     fn values_are_those_of_the_dockerfile() {
-        let dockerfile = include_str!("../../../packaging/docker/Dockerfile");
+        let dockerfile = include_str!("../../packaging/docker/Dockerfile");
         for (name, value) in [LISTENERS, DATA, HTTP] {
             let assignment = format!("{name}={value}");
             assert!(
