@@ -19,43 +19,30 @@ NAMES = {
     "one-replica": "klamm, one replica",
     "on-ack": "klamm, `flush=on-ack`",
 }
-# The table in the README: a row, its figure, and what to call it.
+# The table in the README: a row, its figure, and what to call it. Only in the last one do the promises differ.
 README = (
-    (
-        "perf-test-100-12",
-        "records_per_second",
-        "**Defaults**: `kafka-producer-perf-test`, 100 B, 12 partitions",
-    ),
-    ("perf-test-100-12", "p99_ms", "its latency"),
-    ("perf-test-100-1", "records_per_second", "the same, 1 partition"),
-    ("perf-test-100-1", "p99_ms", "its latency"),
-    ("consumer-perf-test", "records_per_second", "`kafka-consumer-perf-test`, 1 KiB"),
-    ("tls", "produce_mib_per_second", "librdkafka over TLS"),
-    ("durable-16k", "mib_per_second", "16 KiB per request"),
-    ("durable-latency", "p50_us", "latency at 500 requests/s"),
-    (
-        "perf-test-100-12-memory",
-        "records_per_second",
-        "**Kafka's promise** (`flush=background`): `kafka-producer-perf-test`, 100 B, 12 partitions",
-    ),
-    ("16k", "mib_per_second", "16 KiB per request"),
-    ("far-connections", "p50_round_trips", "**Three nodes 20 ms apart**: 1,000 requests/s"),
-    ("far-transaction", "p50_round_trips", "a transaction of one record"),
+    ("perf-test-1024-12-memory", "records_per_second", "From memory: Kafka's producer, 1 KiB"),
+    ("small", "requests_per_second", "From memory: one record per request"),
+    ("synced-clients", "records_per_second", "From disk: 8 clients wait for each record"),
+    ("far-bulk", "mib_per_second", "Three nodes 20 ms apart: one partition, 50 MiB/s offered"),
+    ("consumer-perf-test", "records_per_second", "Kafka's consumer, 1 KiB"),
+    ("perf-test-1024-12", "records_per_second", "Defaults of one node: Kafka's producer, 1 KiB"),
 )
 # The list in the README. A field names a figure of `REASON_FIGURES`, and a server.
 REASONS = (
     "**Small.** An idle node needs {memory[klamm]} MiB, and answers {start[klamm]} ms after its start. Kafka needs {memory[kafka]} MiB and {start[kafka]} ms.",
-    "**Short failovers.** When a leader is killed, a producer pauses for {pause[klamm]} ms. With Kafka, for {pause[kafka]} ms.",
-    "**Safe by default.** One node acknowledges {acks[klamm]} small requests per second from disk. Kafka, {acks[kafka]} from memory.",
+    "**Short failovers.** A producer pauses for {killed[klamm]} ms when its leader is killed, and for {silent[klamm]} ms when that machine goes silent."
+    " With Kafka, for {killed[kafka]} and {silent[kafka]} ms. To notice silence that soon, clients need [short timeouts](docs/performance.md#failures-of-a-node).",
+    "**Safe by default.** A single node flushes to disk before it acknowledges. Kafka does not.",
     "**[Restore points](docs/backup.md)** bring back a deleted topic or a whole cluster, with transactions and group offsets.",
     "**[`klamm doctor`](docs/doctor.md)** says why a client fails or a group is stuck, and what helps.",
-    "**[Order by key](docs/work-queues.md#order-by-key)** in share groups: many workers share a partition, and each key stays in order.",
+    "**[Work queues](docs/work-queues.md)** with retries, delays, dead letters and order by key.",
 )
 REASON_FIGURES = {
     "memory": ("start", "rss_mib"),
     "start": ("start", "first_answer_ms"),
-    "pause": ("killed", "java_median_ms"),
-    "acks": ("durable-small", "requests_per_second"),
+    "killed": ("killed", "java_median_ms"),
+    "silent": ("silent", "java_slowest_ms"),
 }
 
 
@@ -76,14 +63,14 @@ def with_range(spread: Spread | None) -> str:
 
 
 def versus_kafka(row: Row, results: Results, figure: Figure) -> str:
-    """In parentheses if each was ahead in some round, and bold if klamm was behind in all."""
+    """In parentheses if each was ahead in some round, and bold if klamm was ahead in all."""
     spread = ratio(results[row.id], "klamm", "kafka", figure.key)
     if spread is None or trouble(row, results):
         return "†" if spread else "–"
     if spread.least <= 1 <= spread.most:
         return f"({number(spread.median)})"
     is_ahead = (spread.median > 1) == figure.more_is_better
-    return number(spread.median) if is_ahead else f"**{number(spread.median)}**"
+    return f"**{number(spread.median)}**" if is_ahead else number(spread.median)
 
 
 def markdown(head: Sequence[str], lines: Sequence[Sequence[str]]) -> str:
@@ -112,28 +99,42 @@ def table(rows: Sequence[Row], results: Results) -> str:
     return "\n\n".join([markdown(head, lines), *dict.fromkeys(notes)])
 
 
-def medians(rounds: Rounds, key: str) -> tuple[str, str]:
-    """Of Kafka and of klamm."""
-    kafka, klamm = (Spread.of(values(rounds, name, key)) for name in ("kafka", "klamm"))
-    assert kafka and klamm, f"{key} was not measured"
-    return number(kafka.median), number(klamm.median)
+def rounded(value: float) -> float:
+    """Two digits."""
+    return float(f"{value:.2g}")
+
+
+def medians(rounds: Rounds, key: str) -> dict[str, float]:
+    """Of Kafka and of klamm, rounded."""
+    found = {}
+    for name in ("kafka", "klamm"):
+        spread = Spread.of(values(rounds, name, key))
+        assert spread, f"{key} was not measured"
+        found[name] = rounded(spread.median)
+    return found
+
+
+def brief(value: float) -> str:
+    return f"{value:,.0f}" if value >= 10 else f"{value:#.2g}"
 
 
 def readme_reasons(results: Results) -> str:
     figures = {
-        name: dict(zip(("kafka", "klamm"), medians(results[id], key), strict=True))
+        name: {server: brief(value) for server, value in medians(results[id], key).items()}
         for name, (id, key) in REASON_FIGURES.items()
     }
     return "\n".join(f"{place}. {it.format_map(figures)}" for place, it in enumerate(REASONS, 1))
 
 
 def readme_table(results: Results) -> str:
+    """Each ratio is the quotient of the figures beside it, and a higher one is better."""
     lines = []
     for id, key, title in README:
-        row = ROWS[id]
-        figure = next(it for it in row.figures if it.key == key)
-        kafka, klamm = medians(results[id], key)
-        lines.append([title, figure.unit, kafka, klamm, versus_kafka(row, results, figure)])
+        figure = next(it for it in ROWS[id].figures if it.key == key)
+        assert figure.more_is_better, key
+        kafka, klamm = medians(results[id], key).values()
+        quotient = "–" if trouble(ROWS[id], results) else brief(rounded(klamm / kafka))
+        lines.append([title, figure.unit, brief(kafka), brief(klamm), quotient])
     return markdown(["Load", "Unit", "Kafka", "klamm", "klamm ÷ Kafka"], lines)
 
 

@@ -10,7 +10,7 @@ class Section(Enum):
     CLUSTER = "Three nodes"
     FAILURES = "Failures of a node"
     SIZE = "Memory, start and stop"
-    SERVER = "On a real server"
+    SERVER = "Slow disks and little memory"
 
 
 class Tool(Enum):
