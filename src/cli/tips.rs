@@ -382,7 +382,7 @@ mod tests {
                 GroupAuthorizationFailed,
                 "offsets of group my group",
                 "consume",
-                "alice read --group my",
+                "alice read --group 'my group'",
             ),
             (
                 GroupAuthorizationFailed,
