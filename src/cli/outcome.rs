@@ -101,6 +101,24 @@ pub async fn ask_reachable<T>(
     Ok((list, completeness))
 }
 
+/// Warns of the stopped brokers that a list of all brokers leaves out. Fails if one of `named` is stopped.
+pub async fn report_stopped(client: &Client, named: &[BrokerId]) -> Result {
+    const TIP: &str = "'klamm cluster status' shows what is wrong";
+    let brokers = client.retrying(|| client.registered_brokers()).await?;
+    for (id, _) in brokers.iter().filter(|(_, it)| it.fenced) {
+        let state = format!("broker {id} is stopped, or not ready yet");
+        if named.contains(id) {
+            return Err(CliError::failed_with_tip(state, TIP));
+        }
+        if named.is_empty() {
+            output::note(format!(
+                "warning: {state}, so the list leaves it out; {TIP}"
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// The result of a command with these errors. A single item fails with its own error.
 fn end(mut errors: Vec<CliError>, all: usize, what: &'static str) -> Result {
     if errors.len() == 1 && all == 1 {

@@ -80,13 +80,19 @@ fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
             quoted(user)
         )),
         ClientError::Refused {
+            code: ErrorCode::IllegalSaslState,
+            ..
+        } => Some(
+            "a user comes from --user, --profile or --command-config, or from the variable KLAMM_USER, KLAMM_PROFILE or KLAMM_COMMAND_CONFIG".into(),
+        ),
+        ClientError::Refused {
             code: ErrorCode::PolicyViolation,
             ..
         } if command.starts_with("backup") => Some("'klamm backup status' shows the state of the backup".into()),
         ClientError::Refused {
             code: ErrorCode::TopicAlreadyExists,
             ..
-        } if command == "topic restore" => Some("if a client has created the topic again, --replace takes the name back".into()),
+        } if command == "topic restore" => Some("'klamm topic describe' shows the present topic".into()),
         ClientError::Refused { code, subject, .. } => right(*code, subject, command, user),
         ClientError::NotKafka { reason, .. } if reason.contains("expects TLS") => Some(
             "use --ca FILE with the certificate authority of the cluster, or --tls if the system knows it".into(),

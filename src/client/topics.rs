@@ -19,10 +19,11 @@ use kafka_protocol::messages::{
 
 use crate::PerPartition;
 use crate::bounds::bounds;
-use crate::cluster::{Client, topic_name};
+use crate::cluster::{Client, Topics, topic_name};
 use crate::offsets::IsolationLevel;
 use crate::problem::outcome;
 use klamm_base::ErrorCode;
+use klamm_base::audit::topic::{AUDIT, UNCHANGEABLE, is_audit_log};
 use klamm_base::cold::ColdCollect;
 use klamm_base::coordinator_topics;
 use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
@@ -201,6 +202,25 @@ impl Client {
         Ok(names.iter().map(result).collect())
     }
 
+    /// What [`Self::delete_topics`] would return. Kafka has no request that only validates a deletion.
+    pub async fn preview_deletion_of_topics(
+        &self,
+        names: &[&str],
+        own: OwnTopics,
+    ) -> Result<Vec<Result<(), ClientError>>, DeleteError> {
+        self.check_deletion_of_topics(names, own).await?;
+        let topics = self.metadata(Topics::Named(names), false).await?.topics;
+        let result = |name: &&str| {
+            let topic = topics.get(*name);
+            match topic.map_or(Some(ErrorCode::UnknownTopicOrPartition), |it| it.error) {
+                _ if topic.is_some_and(|it| is_audit_log(name, it.id)) => Err(unchangeable()),
+                None | Some(ErrorCode::LeaderNotAvailable) => Ok(()),
+                Some(code) => Err(ClientError::refused(format!("topic {name}"), code)),
+            }
+        };
+        Ok(names.iter().map(result).collect())
+    }
+
     pub async fn delete_topic(&self, name: &str, own: OwnTopics) -> Result<(), DeleteError> {
         Ok(self.delete_topics(&[name], own).await?.remove(0)?)
     }
@@ -230,12 +250,14 @@ impl Client {
         let compacted = self
             .compacted_among(partitions.iter().map(|it| &*it.topic).cold_collect())
             .await;
+        let has_audit_log =
+            partitions.iter().any(|it| &*it.topic == AUDIT) && self.has_audit_log().await;
         let mut answers = PerPartition::new();
         for (partition, offset) in before {
+            let is_of_brokers = coordinator_topics::content(&partition.topic).is_some()
+                || (has_audit_log && &*partition.topic == AUDIT);
             let first = match logs.get(&partition) {
-                _ if coordinator_topics::content(&partition.topic).is_some() => {
-                    Err(ErrorCode::InvalidTopicException)
-                }
+                _ if is_of_brokers => Err(ErrorCode::InvalidTopicException),
                 _ if compacted.contains(&*partition.topic) => Err(ErrorCode::PolicyViolation),
                 Some(log) if offset == HIGH_WATERMARK => Ok(log.latest),
                 Some(log) if (0..=log.latest).contains(&offset) => Ok(offset.max(log.earliest)),
@@ -338,7 +360,7 @@ impl Client {
     }
 
     /// The check that comes before any topic is deleted.
-    pub async fn check_deletion_of_topics(
+    async fn check_deletion_of_topics(
         &self,
         names: &[&str],
         own: OwnTopics,
@@ -348,6 +370,10 @@ impl Client {
         }
         let registry_topic = self.registry_topic().await?;
         for name in names {
+            // Force would not help.
+            if *name == AUDIT && self.has_audit_log().await {
+                return Err(unchangeable().into());
+            }
             if let Some(loss) = own_topics::loss(name, &registry_topic) {
                 let topic = (*name).to_owned();
                 return Err(DeleteError::Protected { topic, loss });
@@ -356,12 +382,23 @@ impl Client {
         Ok(())
     }
 
+    /// False also if a topic of a user has its name.
+    async fn has_audit_log(&self) -> bool {
+        let topic = self.topic(AUDIT, false).await;
+        topic.is_ok_and(|it| is_audit_log(AUDIT, it.id))
+    }
+
     /// How long the cluster may take for a change.
     fn change_timeout_ms(&self) -> i32 {
         let options = self.options();
         let timeout = options.request_timeout.min(options.operation_timeout);
         i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX)
     }
+}
+
+fn unchangeable() -> ClientError {
+    let code = ErrorCode::InvalidTopicException;
+    ClientError::refused_with(format!("topic {AUDIT}"), code, Some(UNCHANGEABLE))
 }
 
 fn missing(api: &'static str, subject: &str) -> ClientError {

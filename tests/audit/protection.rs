@@ -21,6 +21,9 @@ fn not_even_a_super_user_writes_empties_reconfigures_or_deletes_it() {
     wait_for(&at, &admin, &["node Success Start"]);
     for line in [
         "topic delete __audit --force --yes",
+        "topic delete __audit --force --dry-run",
+        "topic delete __audit",
+        "topic delete-records __audit --all",
         "topic alter __audit --config retention.ms=1",
         "topic alter __audit --config cleanup.policy=compact",
         "config alter --topic __audit --delete-config retention.bytes",
@@ -33,6 +36,10 @@ fn not_even_a_super_user_writes_empties_reconfigures_or_deletes_it() {
         &format!("config alter --broker 1 --add-config audit.enable=false {admin}"),
         &["audit.enable"],
     );
+    for how in ["--yes", "--dry-run"] {
+        let line = format!("topic delete-records __audit:0 --offset 1 --force {how} {admin}");
+        at.fails(1, &line, &["only brokers write"]);
+    }
     let why = at.run(&format!("acl why admin write __audit {admin}"));
     assert!(why.stderr.contains("No client can change __audit"));
     let mut client = Client::connect(broker.address());

@@ -1,6 +1,8 @@
 //! Commands without a broker: completions, manual pages, the version, and the configuration.
 
-use crate::cli::terminal::Terminal;
+use std::process::Command;
+
+use crate::cli::terminal::{Terminal, words};
 
 #[test]
 fn shells_complete() {
@@ -19,6 +21,23 @@ fn shells_complete() {
         );
     }
     at.fails(2, "completion tcsh", &["bash", "zsh", "fish"]);
+}
+
+#[test]
+fn lost_login_file_is_traced_to_its_variable_and_does_not_lock_the_bucket() {
+    let at = Terminal::without_broker();
+    let errors = |line: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_klamm"));
+        let command = command.args(words(line)).current_dir(at.dir());
+        let output = command.env("KLAMM_COMMAND_CONFIG", "lost").output();
+        String::from_utf8(output.unwrap().stderr).unwrap()
+    };
+    let said = errors("backup list");
+    assert!(said.contains("unset KLAMM_COMMAND_CONFIG"), "{said}");
+    for command in ["list", "verify", "restore --dry-run"] {
+        let said = errors(&format!("backup {command} --from-bucket wrong://bucket"));
+        assert!(said.contains("error: --from-bucket"), "{said}");
+    }
 }
 
 #[test]

@@ -146,3 +146,18 @@ fn lists_do_not_wait_for_a_frozen_node() {
     assert!(at.ok("topic list --timeout 300").contains("orders"));
     assert!(began.elapsed() < Duration::from_secs(200));
 }
+
+#[test]
+fn lists_of_brokers_name_the_stopped_one() {
+    let mut cluster = Cluster::start(3, &[]);
+    let at = Terminal::of(cluster.nodes[0].bootstrap());
+    cluster.nodes[2].stop();
+    for command in ["cluster log-dirs", "cluster connections --over 0.1"] {
+        wait_until("the list has a warning", || {
+            let ran = at.run(command);
+            ran.code == Some(0) && ran.stderr.contains("warning: broker 3 is stopped")
+        });
+        let named = format!("{command} --broker 3");
+        at.fails(1, &named, &["broker 3 is stopped"]);
+    }
+}

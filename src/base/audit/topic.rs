@@ -6,6 +6,9 @@ use crate::metadata::{MetadataImage, TopicImage};
 
 pub const AUDIT: &str = "__audit";
 
+/// Why a change of the topic is refused.
+pub const UNCHANGEABLE: &str = "Topic __audit is the audit log, which no client can change or delete. The config audit.retention.ms of the nodes limits it.";
+
 /// The level of `klamm.version` from which all nodes protect the topic.
 pub const SINCE_LEVEL: i16 = 4;
 

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::connect::seconds;
 use crate::error::{CliError, Result};
-use crate::outcome::ask_reachable;
+use crate::outcome::{ask_reachable, report_stopped};
 use crate::output::{Format, Table, note, or_dash};
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
@@ -69,9 +69,13 @@ struct Row {
 impl Connections {
     pub async fn run(mut self, client: &Client, format: Format) -> Result {
         let mut completeness = Ok(());
-        if self.http.is_none() && self.broker.is_empty() {
-            (self.broker, completeness) =
-                ask_reachable(client, async |brokers| Ok(brokers.to_vec())).await?;
+        if self.http.is_none() {
+            let named = self.broker.clone();
+            if named.is_empty() {
+                (self.broker, completeness) =
+                    ask_reachable(client, async |brokers| Ok(brokers.to_vec())).await?;
+            }
+            report_stopped(client, &named).await?;
         }
         let before = self.list(client).await?;
         sleep(self.over).await;

@@ -8,7 +8,7 @@ use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 
 use crate::connect::existing_topic;
 use crate::error::Result;
-use crate::outcome::show;
+use crate::outcome::{report_stopped, show};
 use crate::output::{Format, Table, or_dash};
 use klamm_base::ids::BrokerId;
 use klamm_client::Client;
@@ -57,6 +57,7 @@ impl LogDirs {
 
     async fn brokers(&self, client: &Client) -> Result<BTreeSet<BrokerId>> {
         let present = BTreeSet::from_iter(client.survey_brokers().await?.listed);
+        report_stopped(client, &self.broker).await?;
         let wanted: BTreeSet<BrokerId> = self.broker.iter().copied().collect();
         match wanted.difference(&present).next() {
             Some(missing) => Err(ClientError::UnknownBroker(*missing).into()),

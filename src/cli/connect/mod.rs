@@ -50,6 +50,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Commands that accept these options, but need no broker. They must not ask for a password.
 const WITHOUT_BROKER: [&str; 2] = ["config keys", "config import"];
 
+/// The options that name a file with a login, and their variables.
+const LOGIN_FILES: [(&str, &str); 2] = [
+    ("command_config", "KLAMM_COMMAND_CONFIG"),
+    ("profile", "KLAMM_PROFILE"),
+];
+
 /// The options of every command that needs a cluster.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Cluster")]
@@ -126,11 +132,13 @@ impl Args for Connect {
 impl FromArgMatches for Connect {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let options = Options::from_arg_matches(matches)?;
-        let wrong =
-            |error: CliError| clap::Error::raw(ErrorKind::ValueValidation, format!("{error}\n"));
+        let wrong = |error: CliError| {
+            let message = format!("{error}\n{}", tip_for_variables(matches));
+            clap::Error::raw(ErrorKind::ValueValidation, message)
+        };
         let source = matches.value_source("bootstrap_server");
         let (mut login, mut is_own_node) = (Login::default(), false);
-        if !WITHOUT_BROKER.contains(&tips::command()) {
+        if needs_broker(matches) {
             login = options.login.resolve().map_err(wrong)?;
             if login.servers.is_empty() && source == Some(ValueSource::DefaultValue) {
                 login = at_own_node(login).map_err(wrong)?;
@@ -160,6 +168,23 @@ impl FromArgMatches for Connect {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
+}
+
+/// After a disaster, a bucket must be readable although the files of the login are lost.
+fn needs_broker(matches: &ArgMatches) -> bool {
+    let reads_bucket = |(_, own): (_, &ArgMatches)| own.ids().any(|id| id == "from_bucket");
+    !WITHOUT_BROKER.contains(&tips::command()) && !matches.subcommand().is_some_and(reads_bucket)
+}
+
+/// A variable that was exported long ago is easily forgotten.
+fn tip_for_variables(matches: &ArgMatches) -> String {
+    let mut tip = String::new();
+    for (id, name) in LOGIN_FILES {
+        if matches.value_source(id) == Some(ValueSource::EnvVariable) {
+            tip += &format!("  tip: the variable {name} is set; 'unset {name}' removes it\n");
+        }
+    }
+    tip
 }
 
 /// Completes a login for the node in this container, if there is one.

@@ -11,9 +11,7 @@ use crate::output::Format;
 use klamm_base::ErrorCode;
 use klamm_base::own_topics::is_own;
 use klamm_client::Client;
-use klamm_client::cluster::Topics;
 use klamm_client::name::NameOrPattern;
-use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(
@@ -79,8 +77,7 @@ impl Delete {
         confirm_deletion("topic", &topics, yes || !has_pattern).await?;
         let own = super::own_topics(self.force);
         let results = if self.dry_run {
-            client.check_deletion_of_topics(&names, own).await?;
-            look_up(client, &names).await?
+            client.preview_deletion_of_topics(&names, own).await?
         } else {
             client.delete_topics(&names, own).await?
         };
@@ -120,17 +117,4 @@ impl Delete {
             other => other,
         }
     }
-}
-
-/// Whether each topic exists. Kafka has no request that only validates a deletion.
-async fn look_up(client: &Client, names: &[&str]) -> Result<Vec<Result<(), ClientError>>> {
-    let topics = client.metadata(Topics::Named(names), false).await?.topics;
-    let results = names.iter().map(|name| {
-        let unknown = Some(ErrorCode::UnknownTopicOrPartition);
-        match topics.get(*name).map_or(unknown, |topic| topic.error) {
-            None | Some(ErrorCode::LeaderNotAvailable) => Ok(()),
-            Some(code) => Err(ClientError::refused(format!("topic {name}"), code)),
-        }
-    });
-    Ok(results.collect())
 }

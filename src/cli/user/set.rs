@@ -103,6 +103,8 @@ impl SetPassword {
             note(
                 "warning: this command has logged in with the old password. Put the new one into its profile or password file, or the next command cannot log in.",
             );
+        } else if !format.is_json() {
+            note("Put it into the profiles and .properties files of this user.");
         }
         Ok(())
     }

@@ -39,10 +39,7 @@ pub(crate) fn refuse(draft: &MetadataImage, name: &str, code: ErrorCode) -> Resu
     if name != AUDIT || topic::is_taken(draft) {
         return Ok(());
     }
-    let message = format!(
-        "Topic {AUDIT} is the audit log, which no client can change or delete. The config audit.retention.ms of the nodes limits it."
-    );
-    Err(ApiError::new(code, message))
+    Err(ApiError::new(code, topic::UNCHANGEABLE))
 }
 
 /// Allows only changes that cannot lose a record, so it does not matter who asks for them.

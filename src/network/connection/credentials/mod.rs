@@ -154,7 +154,7 @@ impl Credentials {
                 ))
             }
             Some(ErrorCode::IllegalSaslState) => {
-                let message = "this listener does not ask for a login; connect without --user, or to another port";
+                let message = "this listener does not ask for a login; connect without a user, or to another port";
                 return Err(self.refused(connection, ErrorCode::IllegalSaslState, Some(message)));
             }
             Some(code) => return Err(self.refused(connection, code, None)),
