@@ -177,7 +177,10 @@ def variables_of_kafka_work(network: Network) -> None:
 def mounts_of_kafka_are_not_ignored(network: Network) -> None:
     own, other = new_volume(*IMAGE.user), new_volume(*IMAGE.user)
     (WORK / "server.properties").write_text("num.partitions=3\n")
-    mounts = {"/var/lib/kafka/data": other, "/etc/kafka/server.properties": WORK / "server.properties"}
+    mounts = {
+        "/var/lib/kafka/data": other,
+        "/etc/kafka/server.properties": WORK / "server.properties",
+    }
     refused = docker_run(network, {}, {IMAGE.volume: own} | mounts)
     assert refused.process and refused.process.wait(PATIENCE) == 2
     assert all(path in refused.log() for path in mounts), refused.log()
@@ -194,7 +197,10 @@ def mounts_of_kafka_are_not_ignored(network: Network) -> None:
 def image_runs_with_any_user(network: Network) -> None:
     """Docker gives a new volume and a tmpfs the mode of the image's folder."""
     volume, scratch = new_volume(0, 0), new_volume(0, 0)
-    mounts, env = {IMAGE.volume: volume, "/tmp": scratch}, {"KLAMM_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:19092"}
+    mounts, env = (
+        {IMAGE.volume: volume, "/tmp": scratch},
+        {"KLAMM_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:19092"},
+    )
     for folder in (volume, scratch):
         folder.chmod(VOLUME_MODE)
     for options in (["--temporary"], []):
