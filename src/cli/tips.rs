@@ -14,6 +14,8 @@ use klamm_network::connection::ClientError;
 /// The words of the running command, such as `topic create`, and its user. Errors do not have them.
 static COMMAND: OnceLock<String> = OnceLock::new();
 static USER: OnceLock<String> = OnceLock::new();
+/// Whether the command has `--from-bucket`.
+static READS_BUCKET: OnceLock<bool> = OnceLock::new();
 
 /// The principal of a connection without a login.
 const ANONYMOUS: &str = "ANONYMOUS";
@@ -25,12 +27,17 @@ const UPGRADE: &str = "this command needs a current release of klamm: upgrade al
 
 pub fn remember_command(matches: &clap::ArgMatches) {
     let mut words = Vec::new();
-    let mut rest = matches.subcommand();
-    while let Some((word, matches)) = rest {
+    let mut last = matches;
+    while let Some((word, next)) = last.subcommand() {
         words.push(word);
-        rest = matches.subcommand();
+        last = next;
     }
     let _ = COMMAND.set(words.join(" "));
+    let _ = READS_BUCKET.set(last.ids().any(|id| id == "from_bucket"));
+}
+
+pub fn reads_bucket() -> bool {
+    READS_BUCKET.get() == Some(&true)
 }
 
 /// The words of the running command.
@@ -92,7 +99,7 @@ fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
         ClientError::Refused {
             code: ErrorCode::TopicAlreadyExists,
             ..
-        } if command == "topic restore" => Some("'klamm topic describe' shows the present topic".into()),
+        } if command == "topic restore" => Some("a client may have created the topic again; 'klamm topic describe' shows the present one".into()),
         ClientError::Refused { code, subject, .. } => right(*code, subject, command, user),
         ClientError::NotKafka { reason, .. } if reason.contains("expects TLS") => Some(
             "use --ca FILE with the certificate authority of the cluster, or --tls if the system knows it".into(),

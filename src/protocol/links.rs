@@ -70,6 +70,8 @@ pub mod note {
     pub const OFFSETS_WAIT: &str = "link-offsets-wait";
     pub const PROMOTION_WAITS: &str = "link-promotion-waits";
     pub const GROUP_MOVED: &str = "link-group-moved";
+    /// This cluster refuses the offsets of a group that has not moved.
+    pub const GROUP_NOT_COPIED: &str = "link-group-not-copied";
     pub const MISSING_USERS: &str = "link-missing-users";
     /// The login cannot see topics or groups that the link may have to copy.
     pub const HIDDEN: &str = "link-hidden-at-source";

@@ -6,6 +6,7 @@
 //! - work, memory and stack are limited by [`limits`], whatever the input is
 
 mod avro;
+pub mod contexts;
 mod description;
 mod fault;
 pub mod framing;

@@ -4,6 +4,25 @@ use super::*;
 use crate::transactions::by_hand::{Speaks, Txn};
 
 #[test]
+fn a_group_whose_name_is_taken_is_named_as_not_copied() {
+    let (mut source, target) = Site::pair("");
+    target
+        .at
+        .ok("consume t --share-group g --from-beginning -n 1");
+    // The share group has the same offset.
+    source.client.commit("g", "t", 1);
+    target.await_status("Group g is not copied");
+    assert_eq!(target.status()["moved_groups"], 0);
+    assert_eq!(target.at.run("link status old --exit-code").code, Some(1));
+    target
+        .at
+        .fails(1, "link status old --group g", &["another type"]);
+    assert_eq!(target.at.run("link verify old").code, Some(1));
+    let warnings = target.warnings("link promote old --quiet-for 0");
+    assert!(warnings.contains("Group g is not copied"), "{warnings}");
+}
+
+#[test]
 fn offsets_follow_until_a_client_commits_here() {
     let (mut source, mut target) = Site::pair("--exclude-groups local");
     for offset in [2, 1] {

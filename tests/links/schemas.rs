@@ -103,9 +103,36 @@ fn a_registry_with_only_http_is_copied_with_its_ids() {
     assert_eq!(register().ok()["id"], 100_010);
 
     import("new", json!({ "id": 100_010, "schema": r#""float""# }));
-    target.at.fails(
-        1,
-        &format!("{copy} --finish"),
-        &["Version 1 of new", "belongs to another schema"],
+    for option in ["--dry-run", "--finish"] {
+        let says = [
+            "Version 1 of new",
+            "belongs to another schema",
+            "only if no record",
+        ];
+        target.at.fails(1, &format!("{copy} {option}"), &says);
+    }
+    assert_eq!(here.get("/mode").ok()["mode"], "READWRITE");
+}
+
+#[test]
+fn an_id_with_the_same_schema_in_both_registries_is_no_conflict() {
+    let [source, target] = [(); 2].map(|()| Site::start(&[]));
+    for (site, subject, schema) in [
+        (&source, "theirs", r#""int""#),
+        (&source, ":.other:theirs", r#""long""#),
+        (&target, "ours", r#""int""#),
+    ] {
+        let path = format!("/subjects/{subject}/versions");
+        let registered = Http::to(site.node.address()).post(&path, json!({ "schema": schema }));
+        assert_eq!(registered.ok()["id"], 1);
+    }
+    let copy = format!("schema copy --from http://{}", source.node.address());
+    assert_eq!(target.at.json(&copy)["new_versions"], 2);
+    let create = format!(
+        "link create old --from {} --topics .*",
+        source.node.address()
     );
+    target
+        .at
+        .fails(1, &create, &["has the schemas of this cluster"]);
 }

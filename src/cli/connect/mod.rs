@@ -138,7 +138,7 @@ impl FromArgMatches for Connect {
         };
         let source = matches.value_source("bootstrap_server");
         let (mut login, mut is_own_node) = (Login::default(), false);
-        if needs_broker(matches) {
+        if needs_broker() {
             login = options.login.resolve().map_err(wrong)?;
             if login.servers.is_empty() && source == Some(ValueSource::DefaultValue) {
                 login = at_own_node(login).map_err(wrong)?;
@@ -171,9 +171,8 @@ impl FromArgMatches for Connect {
 }
 
 /// After a disaster, a bucket must be readable although the files of the login are lost.
-fn needs_broker(matches: &ArgMatches) -> bool {
-    let reads_bucket = |(_, own): (_, &ArgMatches)| own.ids().any(|id| id == "from_bucket");
-    !WITHOUT_BROKER.contains(&tips::command()) && !matches.subcommand().is_some_and(reads_bucket)
+fn needs_broker() -> bool {
+    !WITHOUT_BROKER.contains(&tips::command()) && !tips::reads_bucket()
 }
 
 /// A variable that was exported long ago is easily forgotten.
@@ -181,7 +180,7 @@ fn tip_for_variables(matches: &ArgMatches) -> String {
     let mut tip = String::new();
     for (id, name) in LOGIN_FILES {
         if matches.value_source(id) == Some(ValueSource::EnvVariable) {
-            tip += &format!("  tip: the variable {name} is set; 'unset {name}' removes it\n");
+            tip += &format!("\n  tip: the variable {name} is set; 'unset {name}' removes it\n");
         }
     }
     tip

@@ -116,6 +116,7 @@ impl Promote {
                 .filter(|_| self.force)
                 .cloned(),
         );
+        notes.extend(before.notes_of(&[links::note::GROUP_NOT_COPIED]).cloned());
         warn(&notes);
         let mut topics: Vec<String> = begun.topics.into_iter().map(|it| it.name).collect();
         topics.sort();

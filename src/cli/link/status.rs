@@ -48,7 +48,7 @@ pub struct Status {
     /// Say whether this group can move to this cluster now
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["topics", "partitions"])]
     group: Option<String>,
-    /// Exit with 1 if the link is paused, cannot reach the source, or does not copy a topic or partition
+    /// Exit with 1 if the link is paused, cannot reach the source, or does not copy a topic, partition or group
     #[arg(long, conflicts_with = "group")]
     exit_code: bool,
 }

@@ -135,7 +135,7 @@ impl Verify {
             message,
             items: [shortened(hidden), shortened(differences.collect())].concat(),
             tip: Some(format!(
-                "`klamm link status {}` shows the lag and stopped partitions",
+                "`klamm link status {}` shows the lag, stopped partitions, and groups that are not copied",
                 self.name
             )),
         })
@@ -212,7 +212,7 @@ async fn missing_offsets<'a>(
             let has = |at| {
                 ours.groups
                     .get(name)
-                    .is_some_and(|it| it.offsets.contains_key(at))
+                    .is_some_and(|it| it.has_type_of(group) && it.offsets.contains_key(at))
             };
             let lacking = group.offsets.keys().filter(|at| {
                 !has(at)

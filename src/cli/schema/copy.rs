@@ -69,15 +69,17 @@ impl Copy {
             ));
         }
         if !copied.failures.is_empty() {
-            let mode = if copied.is_importing {
-                ", and this registry stays in the mode IMPORT"
+            let message = if self.dry_run {
+                "the copy would not be complete"
+            } else if copied.is_importing {
+                "the copy is not complete, and this registry stays in the mode IMPORT"
             } else {
-                ""
+                "the copy is not complete"
             };
             return Err(CliError::Several {
-                message: format!("the copy is not complete{mode}"),
+                message: message.into(),
                 items: copied.failures,
-                tip: Some("`klamm schema delete --permanent` frees ids and versions here; then run the command again".into()),
+                tip: Some("if ids or versions are taken, copy to a cluster without schemas. Delete the schemas here only if no record uses them, because such records would be decoded with the source's schemas".into()),
             });
         }
         if self.finish && !self.dry_run {

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::lookup;
 use crate::choice::confirm_deletion;
 use crate::error::{CliError, Result};
-use crate::output::{Format, lines};
+use crate::output::{Format, lines, note};
 use klamm_client::registry::{Registry, RegistryError, Version};
 use klamm_client::words::list;
 
@@ -71,6 +71,11 @@ impl Delete {
     async fn delete(&self, registry: &Registry, versions: &[i32], version: Option<i32>) -> Result {
         let subject = &self.subject;
         if self.permanent {
+            if !self.yes {
+                note(
+                    "warning: records that use these schemas can no longer be decoded, unless another subject has them",
+                );
+            }
             let names = versions.iter().map(|it| format!("{subject}@{it}"));
             confirm_deletion("schema", &names.collect::<Vec<_>>(), self.yes).await?;
         }

@@ -46,6 +46,13 @@ pub struct GroupOffsets {
     pub offsets: BTreeMap<(StrBytes, i32), (Offset, StrBytes)>,
 }
 
+impl GroupOffsets {
+    /// The offsets of a share group never stand for those of another type of group, even if they are equal.
+    pub fn has_type_of(&self, other: &Self) -> bool {
+        self.is_share == other.is_share
+    }
+}
+
 #[derive(Default)]
 pub struct AllOffsets {
     pub groups: BTreeMap<StrBytes, GroupOffsets>,

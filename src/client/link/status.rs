@@ -113,6 +113,7 @@ impl LinkStatus {
             note::SOURCE_UNREACHABLE,
             note::NODE_SILENT,
             note::TOPIC_NOT_COPIED,
+            note::GROUP_NOT_COPIED,
             note::HIDDEN,
         ];
         let is_copied = |topic: &MirrorStatus| {

@@ -2,7 +2,7 @@
 //!
 //! Invariant: no schema of the target is replaced, so a copy can be repeated.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use futures_util::future::try_join_all;
 use hyper::Method;
@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use super::calls::{config_path, encoded, if_shown, optional};
 use super::{Registered, Registry, RegistryError};
 use klamm_base::cold::{ColdCollect, ColdSort};
+use klamm_schema::contexts::context_of;
 
 const SUBJECTS_AT_ONCE: usize = 8;
 /// Most requests for ids that no version has.
@@ -174,9 +175,6 @@ impl Registry {
                 .only_here
                 .extend(own.versions.keys().filter(is_only_here).cloned());
         }
-        if is_dry_run {
-            return Ok(copied);
-        }
         let is_known = |name: &Name| {
             let [ours, theirs] = [&own, source].map(|it| {
                 it.versions
@@ -191,6 +189,12 @@ impl Registry {
             if !self.has_in_other_words(&own, source, name).await? {
                 unknown.push(name);
             }
+        }
+        let conflicts = self.conflicts(&own, source, &unknown).await?;
+        // A copy that cannot complete must not stop a working registry.
+        if is_dry_run || !(conflicts.is_empty() || copied.is_importing) {
+            copied.failures = conflicts;
+            return Ok(copied);
         }
         if !unknown.is_empty() || own.versions.is_empty() {
             self.set_mode("IMPORT").await?;
@@ -218,6 +222,48 @@ impl Registry {
                 .map(|((subject, number), why)| format!("Version {number} of {subject}: {why}")),
         );
         Ok(copied)
+    }
+
+    /// Names each of the `unknown` versions whose number or id is taken here.
+    async fn conflicts(
+        &self,
+        own: &Contents,
+        source: &Contents,
+        unknown: &[&Name],
+    ) -> Result<Vec<String>> {
+        let holders = own.versions.keys();
+        let holders: HashMap<_, &Name> =
+            (holders.map(|it| ((context_of(&it.0), own.id_of(it)), it))).collect();
+        let mut conflicts = Vec::new();
+        for name @ (subject, number) in unknown.iter().copied() {
+            let id = source.id_of(name);
+            if let Some(holder) = holders.get(&(context_of(subject), id))
+                && !self.has_schema(own, holder, &source.versions[name]).await?
+            {
+                conflicts.push(format!(
+                    "Version {number} of {subject}: its id belongs to another schema here, version {} of {}.",
+                    holder.1, holder.0
+                ));
+            } else if own.versions.contains_key(name) && own.id_of(name) != id {
+                conflicts.push(format!(
+                    "Version {number} of {subject}: it has another id here."
+                ));
+            }
+        }
+        Ok(conflicts)
+    }
+
+    /// Whether the version `name` has the schema of `fields`, in any words.
+    async fn has_schema(&self, own: &Contents, name: &Name, fields: &Object) -> Result<bool> {
+        let ours = &own.versions[name];
+        if ours.get("schema") == fields.get("schema") {
+            return Ok(true);
+        }
+        let mut schema = fields.clone();
+        schema.retain(|field, _| field != "id" && field != "version");
+        let target = format!("/subjects/{}?deleted=true", encoded(&name.0));
+        let found: Option<Value> = if_shown(self.post(&target, &schema).await)?;
+        Ok(found.is_some_and(|it| it.get("id") == ours.get("id")))
     }
 
     /// Registries differ in how they print a schema.

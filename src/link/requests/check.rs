@@ -11,6 +11,7 @@ use crate::{Links, source};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::{self, DescribeConfigs, Read, Write};
 use klamm_base::metadata::links::{Link, MirrorState};
+use klamm_broker::Broker;
 use klamm_client::cluster::Topics;
 use klamm_client::link::inventory::Inventory;
 use klamm_client::link::selection::Selection;
@@ -68,7 +69,7 @@ impl Links {
                 {
                     taken.push(topic)
                 }
-                Some(_) => reasons.push(name_is_taken(image, &topic.name)),
+                Some(_) => reasons.push(name_is_taken(image, &topic.name, &self.broker)),
             }
             copied.push(topic);
         }
@@ -224,7 +225,7 @@ impl Links {
 
     fn unusable(&self, why: impl Display) -> String {
         format!(
-            "Node {} cannot use the source: {why}. Its login and TLS belong in --client-config.",
+            "Node {} cannot use the source: {why}. Check its address, and the login and TLS in --client-config.",
             self.broker.id
         )
     }
@@ -307,11 +308,14 @@ pub(super) async fn missing_rights(
     Ok(notes)
 }
 
-fn name_is_taken(image: &MetadataImage, topic: &str) -> Note {
+fn name_is_taken(image: &MetadataImage, topic: &str, broker: &Broker) -> Note {
     let text = match image.active_mirror(topic) {
         Some(mirror) => format!(
             "Topic {topic} is a mirror of link {}. Leave it out with --exclude-topics.",
             mirror.link
+        ),
+        None if topic == broker.config().http.registry_topic => format!(
+            "Topic {topic} has the schemas of this cluster. Leave it out with --exclude-topics, and use `klamm schema copy`. If it has the source's records, a new link can take it with --adopt."
         ),
         None => format!(
             "Topic {topic} exists in this cluster. Delete it, or leave it out with --exclude-topics. If it has the source's records, a new link can take it with --adopt."

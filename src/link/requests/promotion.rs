@@ -89,7 +89,7 @@ impl Links {
             let own = image.topic(topic).map(|it| image.links().mirror(it.id));
             obstacles.extend(match own {
                 Some(Some(mirror)) if *mirror.link == **name => None,
-                Some(_) => Some(name_is_taken(image, name, topic)),
+                Some(_) => Some(name_is_taken(image, name, topic, &self.broker)),
                 // A promotion of the whole link takes new topics along.
                 None => (described
                     .notes_of(&[note::TOPIC_NOT_COPIED])

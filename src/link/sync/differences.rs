@@ -36,7 +36,7 @@ pub fn differences(
     ours: &BTreeMap<StrBytes, GroupOffsets>,
 ) -> Vec<Difference> {
     let differing = theirs.iter().filter_map(|(name, group)| {
-        let own = ours.get(name);
+        let own = ours.get(name).filter(|it| it.has_type_of(group));
         if own.is_some_and(|it| it.has_members || it.offsets == group.offsets) {
             return None;
         }
@@ -260,17 +260,12 @@ mod tests {
             ),
             []
         );
-        assert_eq!(
-            differing(
-                &mirroring,
-                GroupOffsets {
-                    is_share: true,
-                    ..group(3)
-                },
-                group(8)
-            ),
-            []
-        );
+        let share = |offset| GroupOffsets {
+            is_share: true,
+            ..group(offset)
+        };
+        assert_eq!(differing(&mirroring, share(3), share(8)), []);
+        assert_eq!(offsets(&differing(&mirroring, group(3), share(3))), [3]);
         assert_eq!(
             offsets(&differing(
                 &image(MirrorState::Promoted, vec![6]),

@@ -246,8 +246,12 @@ impl Synchronizer {
     }
 
     fn note_moved(&self, notes: Vec<Note>) {
-        self.report(|report| report.moved_groups = Some(notes.len() as i64));
-        self.set_notes(note::GROUP_MOVED, notes);
+        let (moved, refused): (Vec<Note>, Vec<Note>) = notes
+            .into_iter()
+            .partition(|it| it.kind == note::GROUP_MOVED);
+        self.report(|report| report.moved_groups = Some(moved.len() as i64));
+        self.set_notes(note::GROUP_MOVED, moved);
+        self.set_notes(note::GROUP_NOT_COPIED, refused);
     }
 
     /// Tries all groups, also after an error.
@@ -321,13 +325,26 @@ impl Synchronizer {
 }
 
 fn moved_note(group: &str, code: ErrorCode) -> Note {
-    let why = match code {
-        ErrorCode::PolicyViolation => "a client has committed here".to_owned(),
-        ErrorCode::GroupIdNotFound => "it has another type here".to_owned(),
-        other => format!("this cluster answers {}", kafka_name(other)),
+    let (kind, text) = match code {
+        ErrorCode::PolicyViolation => (
+            note::GROUP_MOVED,
+            format!(
+                "Group {group} no longer follows the source, because a client has committed here. If you delete the group here, it loses these commits and follows again."
+            ),
+        ),
+        ErrorCode::GroupIdNotFound => (
+            note::GROUP_NOT_COPIED,
+            format!(
+                "Group {group} is not copied, because a group of another type has its name here. If you delete that group, it loses its progress, and the source's group is copied."
+            ),
+        ),
+        other => (
+            note::GROUP_NOT_COPIED,
+            format!(
+                "Group {group} is not copied, because this cluster answers {}.",
+                kafka_name(other)
+            ),
+        ),
     };
-    let text = format!(
-        "Group {group} no longer follows the source, because {why}. If you delete the group here, it follows again."
-    );
-    Note::new(note::GROUP_MOVED, text).group(group)
+    Note::new(kind, text).group(group)
 }

@@ -9,6 +9,7 @@ use crate::source::{self, TOPICS_AT_ONCE};
 use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::config::copied_keys::is_copied;
 use klamm_base::metadata::{MetadataImage, ResourceType};
+use klamm_broker::Broker;
 use klamm_client::cluster::Topics;
 use klamm_client::configs::ConfigEntry;
 use klamm_client::link::inventory::Inventory;
@@ -24,12 +25,20 @@ const USERS_INTERVAL: Duration = Duration::from_secs(60);
 const INVENTORY_INTERVAL: Duration = Duration::from_secs(30);
 const NAMED_USERS: usize = 20;
 
-pub(crate) fn name_is_taken(image: &MetadataImage, link: &str, name: &str) -> Note {
+pub(crate) fn name_is_taken(
+    image: &MetadataImage,
+    link: &str,
+    name: &str,
+    broker: &Broker,
+) -> Note {
     let leave_out = format!("it out with `klamm link alter {link} --exclude-topics`");
     let text = match image.active_mirror(name) {
         Some(other) => format!(
             "Topic {name} is not copied, because it is a mirror of link {}. Leave {leave_out}.",
             other.link
+        ),
+        None if name == broker.config().http.registry_topic => format!(
+            "Topic {name} is not copied, because it has the schemas of this cluster. Use `klamm schema copy`, and leave {leave_out}."
         ),
         None => format!(
             "Topic {name} is not copied, because this cluster has a topic of that name. Save its records and delete it, or leave {leave_out}."
@@ -136,7 +145,7 @@ impl Synchronizer {
                     );
                     notes.push(Note::new(note::TOPIC_NOT_COPIED, text).topic(name));
                 }
-                None => notes.push(name_is_taken(image, link, name)),
+                None => notes.push(name_is_taken(image, link, name, &self.links.broker)),
             }
         }
         (missing, notes)

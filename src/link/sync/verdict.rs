@@ -53,12 +53,15 @@ impl Links {
             }
             both.push(found);
         }
-        let ours = both.pop().flatten().unwrap_or_default();
+        let ours = both.pop().flatten();
         let theirs = both
             .pop()
             .flatten()
             .ok_or("The source has no such group, or the link may not describe it.")?;
-        Ok((theirs, ours))
+        if ours.as_ref().is_some_and(|it| !it.has_type_of(&theirs)) {
+            return Err("A group of another type has its name in this cluster.".into());
+        }
+        Ok((theirs, ours.unwrap_or_default()))
     }
 }
 

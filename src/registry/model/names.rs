@@ -1,26 +1,15 @@
-//! The names of subjects and contexts: `:.c:orders` is the subject `orders` in the context `.c`.
+//! The names of subjects and contexts.
 //!
 //! A *scope* is something with a configuration and a mode: a subject, a context (`:.c:`), the default
 //! context (the empty name), or [`ALL_CONTEXTS`].
 
-pub const DEFAULT_CONTEXT: &str = ".";
+pub use klamm_schema::contexts::{DEFAULT_CONTEXT, context_of, split};
+
 pub const ALL_CONTEXTS: &str = ":.__GLOBAL:";
 /// Stands for every context in the prefix of a list.
 pub const ANY_CONTEXT: &str = ":*:";
 /// Longest name of a new subject, in bytes.
 pub const NAME_BYTES: usize = 1024;
-
-/// The context, and the name within it.
-pub fn split(name: &str) -> (&str, &str) {
-    match name.strip_prefix(':').filter(|rest| rest.starts_with('.')) {
-        Some(rest) => rest.split_once(':').unwrap_or((rest, "")),
-        None => (DEFAULT_CONTEXT, name),
-    }
-}
-
-pub fn context_of(name: &str) -> &str {
-    split(name).0
-}
 
 pub fn join(context: &str, name: &str) -> String {
     match context {

@@ -232,7 +232,17 @@ class Producer {
 
   // Sends `records` to one partition. Returns the offset of the first, or undefined with acks=0.
   async send (topic, partition, records) {
-    const answer = await this.#send(this.producer, topic, partition, records)
+    let answer
+    // kafkajs gives up if it uses a new connection before ApiVersions is answered. The repeated send has the same sequence numbers.
+    await eventually('kafkajs knows the versions of the broker', async () => {
+      try {
+        answer = await this.#send(this.producer, topic, partition, records)
+        return true
+      } catch (error) {
+        if (error.message !== 'Broker not connected') throw error
+        return false
+      }
+    })
     return answer?.[0]?.baseOffset === undefined ? undefined : Number(answer[0].baseOffset)
   }
 
