@@ -49,7 +49,7 @@ def serving(program: list[str], home: Path, name: str, *options: str) -> Iterato
 
     def has_greeted() -> bool:
         assert process.poll() is None, f"the node {name} has exited:\n{log.read_text()[-4000:]}"
-        return "Ctrl-C" in log.read_text()
+        return "To try it" in log.read_text()
 
     try:
         wait_until(f"the node {name} serves", has_greeted)
