@@ -142,18 +142,17 @@ fn silence_of_a_controller_counts_against_its_session() {
 #[test]
 fn followers_and_members_without_a_vote_snapshot_their_metadata_by_size() {
     let cluster = Cluster::start(4, &[]);
-    let topics: Vec<String> = (0..20).map(|n| format!("t{n}")).collect();
-    cluster.runs(&format!("topic create {} -p 1 -r 1", topics.join(" ")));
+    const CLIENT_METRICS: i8 = 16;
     let mut client = cluster.connect(0);
     // 22 MB of changes. A snapshot is due after 20 MiB.
     for round in 0..37 {
         let config = AlterableConfig::default()
-            .with_name(text("follower.replication.throttled.replicas"))
-            .with_value(Some(text(&format!("0:{}{round}", "0".repeat(30_000)))));
-        let resources = topics.iter().map(|topic| {
+            .with_name(text("metrics"))
+            .with_value(Some(text(&format!("{}{round}", "m".repeat(30_000)))));
+        let resources = (0..20).map(|number| {
             AlterConfigsResource::default()
-                .with_resource_type(2)
-                .with_resource_name(text(topic))
+                .with_resource_type(CLIENT_METRICS)
+                .with_resource_name(text(&format!("s{number}")))
                 .with_configs(vec![config.clone()])
         });
         let request = AlterConfigsRequest::default().with_resources(resources.collect());
