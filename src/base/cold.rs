@@ -19,6 +19,9 @@ pub trait ColdSort<T> {
     fn cold_sort_by_key<K: Ord>(&mut self, mut key: impl FnMut(&T) -> K) {
         self.cold_sort_by(|one, other| key(one).cmp(&key(other)));
     }
+
+    /// Calls `key` once for each element.
+    fn cold_sort_by_cached_key<K: Ord>(&mut self, key: impl FnMut(&T) -> K);
 }
 
 impl<T> ColdSort<T> for [T] {
@@ -26,6 +29,12 @@ impl<T> ColdSort<T> for [T] {
         let sources = sorted_indexes(self.len(), &mut |one, other| {
             compare(&self[one], &self[other])
         });
+        permute(sources, &mut |one, other| self.swap(one, other));
+    }
+
+    fn cold_sort_by_cached_key<K: Ord>(&mut self, key: impl FnMut(&T) -> K) {
+        let keys = Vec::from_iter(self.iter().map(key));
+        let sources = sorted_indexes(keys.len(), &mut |one, other| keys[one].cmp(&keys[other]));
         permute(sources, &mut |one, other| self.swap(one, other));
     }
 }
@@ -62,6 +71,18 @@ pub trait ColdCollect: IntoIterator + Sized {
         collection.extend(self);
         collection
     }
+
+    /// Stops at the first error.
+    fn cold_try_collect<C: Default + Extend<T>, T, E>(self) -> Result<C, E>
+    where
+        Self: IntoIterator<Item = Result<T, E>>,
+    {
+        let mut collection = C::default();
+        for item in self {
+            collection.extend(Some(item?));
+        }
+        Ok(collection)
+    }
 }
 
 impl<I: IntoIterator> ColdCollect for I {}
@@ -77,8 +98,11 @@ mod tests {
         fn result_is_that_of_a_stable_sort(mut pairs: Vec<(u8, u32)>) {
             let mut expected = pairs.clone();
             expected.sort_by_key(|(key, _)| key % 16);
+            let mut by_cached_key = pairs.clone();
             pairs.cold_sort_by_key(|(key, _)| key % 16);
-            prop_assert_eq!(pairs, expected);
+            by_cached_key.cold_sort_by_cached_key(|(key, _)| key % 16);
+            prop_assert_eq!(&pairs, &expected);
+            prop_assert_eq!(by_cached_key, expected);
         }
     }
 }

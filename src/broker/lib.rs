@@ -1,5 +1,8 @@
-//! A running broker. [`server`] receives requests, [`api`] answers them, and its handlers use the parts
-//! of [`Broker`]. The other folders keep these parts up to date in the background.
+//! A running broker. [`api`] answers requests, and its handlers use the parts of [`Broker`]. The other
+//! folders keep these parts up to date in the background.
+//!
+//! This crate is optimized for size. What every Produce or Fetch request runs is `#[inline]`, so that
+//! `klamm-server` compiles it for speed (decision 29).
 
 pub mod access;
 pub mod api;
@@ -18,7 +21,6 @@ pub mod replication;
 pub mod request_memory;
 pub mod response_memory;
 pub mod restores;
-pub mod server;
 pub mod transactions;
 pub mod upkeep;
 
@@ -111,6 +113,7 @@ pub struct Broker {
 
 impl Broker {
     /// The current configuration, with dynamic values.
+    #[inline]
     pub fn config(&self) -> Guard<Arc<BrokerConfig>> {
         self.effective.config()
     }

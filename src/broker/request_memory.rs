@@ -60,7 +60,7 @@ struct Pool {
 
 /// An incomplete request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Claim {
+pub struct Claim {
     pub bytes: usize,
     /// Its connection has completed a request of at least half the size.
     pub is_proven: bool,
@@ -115,13 +115,13 @@ impl RequestMemory {
     }
 
     /// Whether requests queue for the memory that one of this size may hold.
-    pub(crate) fn is_contended(&self, bytes: usize) -> bool {
+    pub fn is_contended(&self, bytes: usize) -> bool {
         let mut lanes = self.lanes[lane_of(bytes)..].iter();
         lanes.any(|lane| lane.queue.lock().length > 0)
     }
 
     /// Reserves without a wait. A request may use the lanes of larger ones while none of those is queued.
-    pub(crate) fn try_reserve(self: &Arc<Self>, claim: Claim) -> Option<Reserved> {
+    pub fn try_reserve(self: &Arc<Self>, claim: Claim) -> Option<Reserved> {
         self.lanes[lane_of(claim.bytes)..].iter().find_map(|lane| {
             let mut newcomer = None;
             if !claim.is_proven {
@@ -132,7 +132,7 @@ impl RequestMemory {
     }
 
     /// Waits in the queue of the request's lane. The caller must hold no memory.
-    pub(crate) async fn reserve(self: Arc<Self>, claim: Claim) -> Reserved {
+    pub async fn reserve(self: Arc<Self>, claim: Claim) -> Reserved {
         let lane = &self.lanes[lane_of(claim.bytes)];
         let _queued = Queued::enter(&lane.queue);
         let mut newcomer = None;
@@ -156,7 +156,7 @@ impl RequestMemory {
     }
 
     /// For a buffer that stays with its connection.
-    pub(crate) fn keep_buffer(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+    pub fn keep_buffer(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.kept.try_take(bytes)
     }
 
@@ -235,7 +235,7 @@ impl Drop for Queued<'_> {
 }
 
 impl Reserved {
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 }

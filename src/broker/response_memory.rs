@@ -28,7 +28,7 @@ pub struct ResponseMemory {
 
 /// Memory that is returned on drop.
 #[derive(Default)]
-pub(crate) struct Held(Option<(Arc<AtomicUsize>, usize)>);
+pub struct Held(Option<(Arc<AtomicUsize>, usize)>);
 
 impl ResponseMemory {
     pub fn new(limit: u64) -> Self {
@@ -39,23 +39,25 @@ impl ResponseMemory {
         }
     }
 
-    pub(crate) fn is_short(&self) -> bool {
+    #[inline]
+    pub fn is_short(&self) -> bool {
         self.used.load(Relaxed) + self.in_sockets.load(Relaxed) > self.limit / 4 * 3
     }
 
     /// The bytes that a socket may hold before they are sent. More of them save wake-ups.
-    pub(crate) fn unsent_in_socket(&self) -> u32 {
+    pub fn unsent_in_socket(&self) -> u32 {
         (self.limit / 256).clamp(32 << 10, 4 << 20) as u32
     }
 
     /// For a socket that takes no more bytes.
-    pub(crate) fn for_full_socket(&self) -> Held {
+    pub fn for_full_socket(&self) -> Held {
         let bytes = self.unsent_in_socket() as usize + LARGEST_PACKET;
         self.in_sockets.fetch_add(bytes, Relaxed);
         Held(Some((self.in_sockets.clone(), bytes)))
     }
 
     /// Lowers the requested bytes of a fetch.
+    #[inline]
     pub(crate) fn at_most(&self, max_bytes: i32) -> i32 {
         if self.is_short() {
             max_bytes.min(SMALL_FETCH)
@@ -76,7 +78,7 @@ impl ResponseMemory {
     }
 
     /// Raises `held` to the memory of the unsent responses of a connection. Returns whether they fit.
-    pub(crate) fn keep_unsent(&self, held: &mut Held, bytes: usize) -> bool {
+    pub fn keep_unsent(&self, held: &mut Held, bytes: usize) -> bool {
         if held.bytes() >= bytes {
             return true;
         }
@@ -102,6 +104,7 @@ impl Held {
 }
 
 impl Drop for Held {
+    #[inline]
     fn drop(&mut self) {
         if let Some((used, bytes)) = &self.0 {
             used.fetch_sub(*bytes, Relaxed);

@@ -88,13 +88,10 @@ pub fn without_misleading_tips(mut error: clap::Error) -> clap::Error {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
-    use crate::Cli;
 
     fn rewritten(line: &str) -> String {
-        let klamm = Cli::command();
+        let klamm = crate::command();
         let words = line.split(' ').map(OsString::from);
         let words = with_kafkas_options(&klamm, words);
         words
@@ -152,7 +149,7 @@ mod tests {
             ("klamm topic delete-records t --al", "'--all'"),
             ("klamm topic delete t --forc", "--force"),
         ] {
-            let refused = Cli::command().try_get_matches_from(line.split(' '));
+            let refused = crate::command().try_get_matches_from(line.split(' '));
             let error = without_misleading_tips(refused.expect_err("the option does not exist"));
             let says = error.to_string();
             assert!(

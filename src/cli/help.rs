@@ -37,14 +37,14 @@ const OF_CLUSTER: Groups = &[
     ("Internals", "quorum voters features api-versions"),
 ];
 
-pub fn with_groups(klamm: Command) -> Command {
-    let klamm = klamm
-        .mut_subcommand("topic", |topic| grouped(topic, OF_TOPIC))
-        .mut_subcommand("cluster", |cluster| grouped(cluster, OF_CLUSTER));
-    grouped(klamm, OF_KLAMM)
-}
-
-fn grouped(command: Command, groups: Groups) -> Command {
+/// Leaves commands with a short list as they are.
+pub fn grouped(command: Command) -> Command {
+    let groups = match command.get_name() {
+        "klamm" => OF_KLAMM,
+        "topic" => OF_TOPIC,
+        "cluster" => OF_CLUSTER,
+        _ => return command,
+    };
     let shown = || command.get_subcommands().filter(|it| !it.is_hide_set());
     let width = shown().map(|it| it.get_name().len()).max().unwrap_or(0);
     let styles = command.get_styles();

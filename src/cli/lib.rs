@@ -48,8 +48,9 @@ mod whoami;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 
+use self::error::CliError;
 pub use self::version::Source;
 
 const AFTER_HELP: &str = "\
@@ -61,113 +62,130 @@ Examples:
   echo hello | klamm produce greetings
   klamm consume greetings --from-beginning --exit-at-end";
 
-/// A log broker for Kafka clients.
-#[derive(Parser)]
-#[command(name = "klamm", version, arg_required_else_help = true, max_term_width = 120, after_help = AFTER_HELP)]
-struct Cli {
-    #[command(subcommand)]
-    command: Command,
+/// A word after `klamm`.
+struct Noun {
+    name: &'static str,
+    about: &'static str,
+    add_arguments: fn(Command) -> Command,
 }
 
-#[derive(Subcommand)]
-enum Command {
-    Serve(serve::ServeArgs),
-    /// Create, show, change and delete topics
-    Topic(topic::TopicArgs),
-    /// Write records to a topic
-    Produce(produce::ProduceArgs),
-    /// Read records from topics
-    Consume(consume::ConsumeArgs),
-    /// List what went wrong for clients, and what helps
-    Doctor(doctor::DoctorArgs),
-    /// Register, show, check and delete schemas
-    Schema(schema::SchemaArgs),
-    /// Show groups, their lag and members, and reset their offsets
-    Group(group::GroupArgs),
-    /// List and skip the jobs of share groups, and send dead letters back
-    Share(share::ShareArgs),
-    /// Show transactions, and abort hanging ones
-    Transaction(transaction::TransactionArgs),
-    /// Show and change the configuration of topics, brokers and groups
-    Config(config::ConfigArgs),
-    /// Show and change who may do what
-    Acl(acl::AclArgs),
-    /// Show users, create them and set their passwords
-    User(user::UserArgs),
-    /// Log in with your company account
-    Login(connect::sign_on::LoginArgs),
-    /// Show the user and the groups of this login
-    Whoami(whoami::WhoamiArgs),
-    /// Show who logged in, changed something or was refused
-    Audit(audit::AuditArgs),
-    /// Show and set limits for users, client ids and addresses
-    Quota(quota::QuotaArgs),
-    /// Show the state of the cluster, and add, drain and remove nodes
-    Cluster(cluster::ClusterArgs),
-    /// Take, list and verify restore points, and restore a cluster
-    Backup(backup::BackupArgs),
-    /// Copy topics and groups from another cluster, with the same offsets
-    Link(link::LinkArgs),
-    /// Check that the node in this container serves clients
-    Health(health::HealthArgs),
-    /// Show or verify the files of a data directory, without a broker
-    Dump(dump::DumpArgs),
-    /// Measure one broker, or compare several
-    Bench(bench::BenchArgs),
-    /// Print a shell's completion script
-    Completion(completion::CompletionArgs),
-    /// Write the manual pages to a directory
-    Man(man::ManArgs),
-    /// Print the version of klamm
-    Version(version::VersionArgs),
+macro_rules! nouns {
+    ($( $name:ident: $about:literal, $arguments:ty => $run:expr; )*) => {
+        const NOUNS: &[Noun] = &[$( Noun {
+            name: stringify!($name),
+            about: $about,
+            add_arguments: <$arguments>::augment_args,
+        } ),*];
+
+        fn run_noun(name: &str, matches: &ArgMatches, source: Source) -> Result<ExitCode, clap::Error> {
+            match name {
+                $( stringify!($name) => {
+                    let run: fn($arguments, Source) -> ExitCode = $run;
+                    Ok(run(<$arguments>::from_arg_matches(matches)?, source))
+                } )*
+                _ => unreachable!("only nouns are commands"),
+            }
+        }
+    };
 }
 
-fn command() -> clap::Command {
-    help::with_groups(Cli::command())
+nouns! {
+    serve: "Run a broker",
+        serve::ServeArgs => |args, _| serve::run(args);
+    topic: "Create, show, change and delete topics",
+        topic::TopicArgs => |args, _| ended(topic::run(args));
+    produce: "Write records to a topic",
+        produce::ProduceArgs => |args, _| ended(produce::run(args));
+    consume: "Read records from topics",
+        consume::ConsumeArgs => |args, _| ended(consume::run(args));
+    doctor: "List what went wrong for clients, and what helps",
+        doctor::DoctorArgs => |args, _| ended(doctor::run(args));
+    schema: "Register, show, check and delete schemas",
+        schema::SchemaArgs => |args, _| ended(schema::run(args));
+    group: "Show groups, their lag and members, and reset their offsets",
+        group::GroupArgs => |args, _| ended(group::run(args));
+    share: "List and skip the jobs of share groups, and send dead letters back",
+        share::ShareArgs => |args, _| ended(share::run(args));
+    transaction: "Show transactions, and abort hanging ones",
+        transaction::TransactionArgs => |args, _| ended(transaction::run(args));
+    config: "Show and change the configuration of topics, brokers and groups",
+        config::ConfigArgs => |args, _| ended(config::run(args));
+    acl: "Show and change who may do what",
+        acl::AclArgs => |args, _| ended(acl::run(args));
+    user: "Show users, create them and set their passwords",
+        user::UserArgs => |args, _| ended(user::run(args));
+    login: "Log in with your company account",
+        connect::sign_on::LoginArgs => |args, _| ended(connect::sign_on::run(args));
+    whoami: "Show the user and the groups of this login",
+        whoami::WhoamiArgs => |args, _| ended(whoami::run(args));
+    audit: "Show who logged in, changed something or was refused",
+        audit::AuditArgs => |args, _| ended(audit::run(args));
+    quota: "Show and set limits for users, client ids and addresses",
+        quota::QuotaArgs => |args, _| ended(quota::run(args));
+    cluster: "Show the state of the cluster, and add, drain and remove nodes",
+        cluster::ClusterArgs => |args, _| ended(cluster::run(args));
+    backup: "Take, list and verify restore points, and restore a cluster",
+        backup::BackupArgs => |args, _| ended(backup::run(args));
+    link: "Copy topics and groups from another cluster, with the same offsets",
+        link::LinkArgs => |args, _| ended(link::run(args));
+    health: "Check that the node in this container serves clients",
+        health::HealthArgs => |args, _| ended(health::run(args));
+    dump: "Show or verify the files of a data directory, without a broker",
+        dump::DumpArgs => |args, _| ended(dump::run(args));
+    bench: "Measure one broker, or compare several",
+        bench::BenchArgs => |args, _| ended(bench::run(args).map_err(CliError::from));
+    completion: "Print a shell's completion script",
+        completion::CompletionArgs => |args, _| ended(completion::run(args, command()));
+    man: "Write the manual pages to a directory",
+        man::ManArgs => |args, _| ended(man::run(args, command()));
+    version: "Print the version of klamm",
+        version::VersionArgs => |args, source| ended(version::run(args, source));
 }
 
-fn parse(words: Vec<OsString>) -> Result<Cli, clap::Error> {
-    let klamm = command();
+/// All commands.
+fn command() -> Command {
+    help::grouped(with_nouns(NOUNS))
+}
+
+fn with_nouns(nouns: &[Noun]) -> Command {
+    let subcommands = nouns.iter().map(|noun| {
+        let command = (noun.add_arguments)(Command::new(noun.name));
+        help::grouped(command.about(noun.about).long_about(None))
+    });
+    Command::new("klamm")
+        .version(env!("CARGO_PKG_VERSION"))
+        .about("A log broker for Kafka clients")
+        .after_help(AFTER_HELP)
+        .max_term_width(120)
+        .subcommand_required(true)
+        .arg_required_else_help(true)
+        .subcommands(subcommands)
+}
+
+fn parse(words: Vec<OsString>) -> Result<ArgMatches, clap::Error> {
+    // Declaring all commands takes longer than running most of them.
+    let klamm = match NOUNS
+        .iter()
+        .find(|noun| words.get(1).is_some_and(|word| word == noun.name))
+    {
+        Some(noun) => with_nouns(std::slice::from_ref(noun)),
+        None => command(),
+    };
     let words = arguments::with_kafkas_options(&klamm, words);
-    klamm
-        .try_get_matches_from(words)
-        .and_then(|matches| {
-            tips::remember_command(&matches);
-            Cli::from_arg_matches(&matches)
-        })
-        .map_err(arguments::without_misleading_tips)
+    klamm.try_get_matches_from(words)
 }
 
 /// Runs a command line, whose first word is the name of the program. Errors go to stderr, one line each.
 pub fn run(words: Vec<OsString>, source: Source) -> ExitCode {
-    let cli = parse(words).unwrap_or_else(|error| error.exit());
-    let outcome = match cli.command {
-        Command::Serve(args) => return serve::run(args),
-        Command::Topic(args) => topic::run(args),
-        Command::Produce(args) => produce::run(args),
-        Command::Consume(args) => consume::run(args),
-        Command::Doctor(args) => doctor::run(args),
-        Command::Schema(args) => schema::run(args),
-        Command::Group(args) => group::run(args),
-        Command::Share(args) => share::run(args),
-        Command::Transaction(args) => transaction::run(args),
-        Command::Config(args) => config::run(args),
-        Command::Acl(args) => acl::run(args),
-        Command::User(args) => user::run(args),
-        Command::Login(args) => connect::sign_on::run(args),
-        Command::Whoami(args) => whoami::run(args),
-        Command::Audit(args) => audit::run(args),
-        Command::Quota(args) => quota::run(args),
-        Command::Cluster(args) => cluster::run(args),
-        Command::Backup(args) => backup::run(args),
-        Command::Link(args) => link::run(args),
-        Command::Health(args) => health::run(args),
-        Command::Dump(args) => dump::run(args),
-        Command::Bench(args) => bench::run(args).map_err(error::CliError::from),
-        Command::Completion(args) => completion::run(args, command()),
-        Command::Man(args) => man::run(args, command()),
-        Command::Version(args) => version::run(args, source),
-    };
+    let ran = parse(words).and_then(|matches| {
+        tips::remember_command(&matches);
+        let (name, arguments) = matches.subcommand().expect("a command is required");
+        run_noun(name, arguments, source)
+    });
+    ran.unwrap_or_else(|error| arguments::without_misleading_tips(error).exit())
+}
+
+fn ended(outcome: Result<(), CliError>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::ElectLeadersRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -18,6 +17,7 @@ use klamm_base::ErrorCode;
 use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::features::KLAMM_VERSION;
+use klamm_base::tasks::join_all;
 use klamm_network::connection::ClientError;
 use klamm_protocol::balance::{
     Action, BalanceRequest, BalanceResponse, BalancedNode, MAX_MOVES, RequestedMove,

@@ -1,11 +1,11 @@
 //! Reads the metrics that clients have sent to the brokers of a klamm cluster.
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use kafka_protocol::messages::GetTelemetrySubscriptionsRequest;
 
 use super::cluster::{Client, Topics};
 use klamm_base::metrics::clients::Report;
+use klamm_base::tasks::join_all;
 use klamm_network::connection::ClientError;
 use klamm_protocol::node_state::REPORTS_TAG;
 

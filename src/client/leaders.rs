@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{Client, Topics};
 use klamm_base::ErrorCode;
 use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_base::tasks::join_all;
 use klamm_network::connection::ClientError;
 use klamm_network::connection::Connection;
 
@@ -133,13 +134,13 @@ impl Client {
     /// Sends a request to the leader of each partition. Retriable errors are retried until the
     /// operation times out. The result has an entry for each partition.
     pub async fn ask_leaders<
-        Q: Clone,
-        A,
-        Asking: Future<Output = Result<PerPartition<A>, ClientError>>,
+        Q: Clone + Send + Sync,
+        A: Send,
+        Asking: Future<Output = Result<PerPartition<A>, ClientError>> + Send,
     >(
         &self,
         wanted: Vec<(TopicPartition, Q)>,
-        ask: impl Fn(Arc<Connection>, Vec<(TopicPartition, Q)>) -> Asking,
+        ask: impl Fn(Arc<Connection>, Vec<(TopicPartition, Q)>) -> Asking + Sync,
     ) -> Result<PerPartition<A>, ClientError> {
         let mut retry = self.retry();
         let mut answers = PerPartition::new();

@@ -219,5 +219,5 @@ pub fn all_found(
             code,
         )),
     };
-    answers.into_iter().map(each).collect()
+    answers.into_iter().map(each).cold_try_collect()
 }

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::try_join_all;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
@@ -26,6 +25,7 @@ use super::coordinator::Coordinated;
 use super::leaders::PerPartition;
 use klamm_base::cold::ColdSort;
 use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs, TopicPartition};
+use klamm_base::tasks::try_join_all;
 use klamm_network::connection::ClientError;
 use klamm_network::connection::Connection;
 use klamm_protocol::supplement::WriteTxnMarkersRequest;

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout;
@@ -11,8 +10,10 @@ use tokio::time::timeout;
 use crate::command_login::CommandLogin;
 use crate::state::{Console, compute};
 use crate::topics::is_own;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::access::AclOperation;
+use klamm_base::tasks::join_all;
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
 use klamm_client::log_dirs::{Dir, dirs_of};
@@ -81,7 +82,7 @@ pub async fn status(console: Arc<Console>, request: Request) -> Result<Response,
         response::json(&json!({
             "status": judge(&facts),
             "disks": disks,
-            "sizes": sizes.collect::<serde_json::Map<_, _>>(),
+            "sizes": sizes.cold_collect::<serde_json::Map<_, _>>(),
             "counts": of_users,
             "internal": internal,
         }))

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -15,6 +14,7 @@ use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::TopicPartition;
 use klamm_base::lag::Age;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::tasks::join_all;
 use klamm_client::Client;
 use klamm_client::bounds::known_bounds;
 use klamm_client::cluster::Topics;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -14,6 +14,7 @@ use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::own_topics;
+use klamm_base::tasks::join_all;
 use klamm_broker::Broker;
 use klamm_client::Client;
 use klamm_client::bounds::{Bounds, known_bounds};

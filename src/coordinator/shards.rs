@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
@@ -23,7 +22,7 @@ use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::events::Events;
 use klamm_base::ids::LeaderEpoch;
-use klamm_base::tasks::Restarter;
+use klamm_base::tasks::{Restarter, join_all};
 
 /// A response that may have to wait.
 pub type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;

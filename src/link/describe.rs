@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -14,7 +13,7 @@ use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, TopicId};
 use klamm_base::metadata::links::{Link, Login, MirrorTopic};
 use klamm_base::metadata::{MetadataImage, TopicImage};
-use klamm_base::tasks::blocking;
+use klamm_base::tasks::{blocking, join_all};
 use klamm_base::{ApiError, ErrorCode};
 use klamm_broker::Broker;
 use klamm_client::link::selection::Selection;

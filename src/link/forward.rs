@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
@@ -24,6 +23,7 @@ use klamm_base::ErrorCode;
 use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, Offset, TopicId};
 use klamm_base::metadata::links::MirrorState;
+use klamm_base::tasks::join_all;
 use klamm_broker::links::{Forward, ForwardedBatch, StoredAtSource};
 use klamm_client::Client;
 use klamm_client::cluster::{Topics, topic_name};

@@ -30,13 +30,13 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::links::{Link, MirrorState};
 use klamm_base::tasks::{spawn_isolated, spawn_vital};
 use klamm_broker::request_memory::RequestMemory;
-use klamm_broker::server::shared::Shared;
 use klamm_broker::{Broker, links};
 use klamm_client::Client;
 use klamm_client::cluster::Inside;
 use klamm_client::link::selection::Selection;
 use klamm_network::connection::ClientOptions;
 use klamm_protocol::links::{AlterLinksResponse, DescribeLinksResponse};
+use klamm_server::shared::Shared;
 
 /// For requests to the nodes of this cluster. A link tries again in its next round.
 const OWN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,19 +7,19 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::StartError;
 use klamm_base::config::BrokerConfig;
 use klamm_base::config::listeners::{AdvertisedHost, AdvertisedListener};
+use klamm_base::tasks::join_all;
 use klamm_broker::Broker;
 use klamm_broker::cluster_view::endpoints::registered_host;
 use klamm_broker::membership::lifecycle::{self, Registration};
-use klamm_broker::server::listener::Listener;
 use klamm_network::connection::{Address, Resolver};
 use klamm_network::peer::own_address::is_loopback;
+use klamm_server::listener::Listener;
 
 /// Longest time to find the address that leads to other nodes. It may need DNS.
 const LOOKUP: Duration = Duration::from_secs(2);

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info};
@@ -12,11 +11,12 @@ use tracing::{error, info};
 use klamm_base::concerns::Concern;
 use klamm_base::config::BrokerConfig;
 use klamm_base::config::listeners::AdvertisedHost;
+use klamm_base::tasks::join_all;
 use klamm_broker::Broker;
-use klamm_broker::server::listener::Listener;
 use klamm_network::connection::Address;
 use klamm_network::peer::handshake::{cluster_id_at, open};
 use klamm_network::security::tls::ServerTls;
+use klamm_server::listener::Listener;
 
 /// The longest delay of a start. The address may lead nowhere from this machine.
 const FIRST_PATIENCE: Duration = Duration::from_secs(1);

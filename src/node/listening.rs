@@ -17,12 +17,12 @@ use klamm_base::config::listeners::Listener as ListenerAddress;
 use klamm_base::metrics::http::Part;
 use klamm_base::tasks::spawn_vital;
 use klamm_broker::Broker;
-use klamm_broker::server::limits::{Bounds, ConnectionLimits, sockets_of_process};
-use klamm_broker::server::listener::{self, Bound, Listener};
-use klamm_broker::server::lobby::Lobby;
-use klamm_broker::server::shared::Shared;
 use klamm_link::Links;
 use klamm_network::security::tls::ServerTls;
+use klamm_server::limits::{Bounds, ConnectionLimits, sockets_of_process};
+use klamm_server::listener::{self, Bound, Listener};
+use klamm_server::lobby::Lobby;
+use klamm_server::shared::Shared;
 use klamm_storage::FileCache;
 
 /// Returns the listeners, and the addresses that serve only HTTP.

@@ -6,7 +6,6 @@ use std::ops::RangeFrom;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
@@ -15,6 +14,7 @@ use super::contacts::Contacts;
 use super::joining;
 use klamm_base::concerns::{Concern, Concerns};
 use klamm_base::config::BrokerConfig;
+use klamm_base::tasks::join_all;
 use klamm_broker::Broker;
 use klamm_network::connection::Address;
 use klamm_network::peer::handshake::OTHER_SECRET;

@@ -26,17 +26,22 @@ pub fn decode_request<R: ApiRequest>(version: i16, mut body: Bytes) -> Result<R,
     if let Some(request) = R::read_usual(version, &body) {
         return Ok(request);
     }
+    check_sizes(R::KEY, version, &body)?;
+    R::read(&mut body, version)
+}
+
+fn check_sizes(key: i16, version: i16, body: &Bytes) -> Result<(), CodecError> {
     // Messages between nodes have no shape. Their reader limits the memory that it reserves.
-    if R::KEY < peer::FIRST_KEY {
-        shape::check(R::KEY, version, &body)?;
+    if key < peer::FIRST_KEY {
+        shape::check(key, version, body)?;
     }
-    if links::FROM_COMMANDS.contains(&R::KEY) && body.len() > links::MAX_REQUEST_BYTES {
+    if links::FROM_COMMANDS.contains(&key) && body.len() > links::MAX_REQUEST_BYTES {
         return Err(refused("a request about links is too large"));
     }
-    if R::KEY == RestoreTopicRequest::KEY && body.len() > restores::MAX_REQUEST_BYTES {
+    if key == RestoreTopicRequest::KEY && body.len() > restores::MAX_REQUEST_BYTES {
         return Err(refused("a request to restore a topic is too large"));
     }
-    R::read(&mut body, version)
+    Ok(())
 }
 
 /// Encodes the body of a response in the version of its request.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use crate::Tier;
@@ -14,6 +13,7 @@ use klamm_base::coordinator_topics::is_never_uploaded;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::bucket::{BucketGauges, UploadGauges};
+use klamm_base::tasks::join_all;
 use klamm_protocol::bucket::{
     DescribeBucketRequest, DescribeBucketResponse, NodeAtBucket, UploadedTopic,
 };

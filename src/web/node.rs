@@ -13,10 +13,10 @@ use crate::pool::Pool;
 use klamm_base::time::Mono;
 use klamm_broker::Broker;
 use klamm_broker::api::session::Origin;
-use klamm_broker::server::shared::Shared;
 use klamm_client::Client;
 use klamm_client::cluster::Inside;
 use klamm_network::connection::ClientOptions;
+use klamm_server::shared::Shared;
 
 /// For quotas, and in the descriptions of groups.
 pub(crate) const CLIENT_ID: &str = "klamm-http";

@@ -8,9 +8,9 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::{AlterClientQuotasRequest, CreateAclsRequest};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::metrics::http::Part;
-use klamm_broker::server::limits::{Bounds, ConnectionLimits};
-use klamm_broker::server::lobby::Lobby;
-use klamm_broker::server::shared::Shared;
+use klamm_server::limits::{Bounds, ConnectionLimits};
+use klamm_server::lobby::Lobby;
+use klamm_server::shared::Shared;
 use klamm_web::{Class, Node, Routes};
 
 use super::client::Http;

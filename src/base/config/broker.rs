@@ -21,6 +21,7 @@ use super::def::sasl::SaslConfig;
 use super::def::share::ShareConfig;
 use super::def::streams::StreamsConfig;
 use super::def::transaction::TransactionCoordinatorConfig;
+use super::key::Key;
 use super::listener_security::ListenerSecurity;
 use super::listeners::{self, AdvertisedListener, Listener};
 use super::settings::Settings;
@@ -69,12 +70,7 @@ const LONG_SESSION_MS: i32 = 9000;
 
 impl BrokerConfig {
     pub fn of(settings: &Settings) -> Self {
-        let text = |name: &'static str| -> Option<Cow<'_, str>> {
-            let key = BROKER
-                .find(name)
-                .expect("an area of the broker declares its keys");
-            settings.text(key).map(Cow::Borrowed)
-        };
+        let text = |key: &'static Key| settings.text(key).map(Cow::Borrowed);
         let mut config = BrokerConfig {
             node: NodeConfig::read(text),
             network: NetworkConfig::read(text),

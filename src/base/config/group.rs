@@ -11,25 +11,24 @@ use super::settings::{Overrides, Settings};
 
 impl ConsumerGroupConfig {
     pub fn resolve(settings: &Settings, overrides: &Overrides) -> Self {
-        Self::read(|name| limited(name, settings, overrides))
+        Self::read(|key| limited(key, settings, overrides))
     }
 }
 
 impl ShareGroupConfig {
     pub fn resolve(settings: &Settings, overrides: &Overrides) -> Self {
-        Self::read(|name| limited(name, settings, overrides))
+        Self::read(|key| limited(key, settings, overrides))
     }
 }
 
 impl StreamsGroupConfig {
     pub fn resolve(settings: &Settings, overrides: &Overrides) -> Self {
-        Self::read(|name| limited(name, settings, overrides))
+        Self::read(|key| limited(key, settings, overrides))
     }
 }
 
 /// The limits may have changed since the group was configured.
-fn limited<'a>(name: &str, settings: &'a Settings, overrides: &Overrides) -> Option<Cow<'a, str>> {
-    let key = GROUP.find(name).expect("a group key is declared");
+fn limited<'a>(key: &Key, settings: &'a Settings, overrides: &Overrides) -> Option<Cow<'a, str>> {
     match exceeded(key, settings, overrides) {
         Some((_, limit)) => settings.text(limit).map(Cow::from),
         None => settings.resource_text(key, overrides),
@@ -68,7 +67,10 @@ pub(super) fn conflict(settings: &Settings, overrides: &Overrides) -> Option<Str
         }
     }
     for kind in ["consumer", "share", "streams"] {
-        let number = |name: &str| limited(name, settings, overrides)?.parse::<i32>().ok();
+        let number = |name: &str| {
+            let key = GROUP.find(name).expect("a group key is declared");
+            limited(key, settings, overrides)?.parse::<i32>().ok()
+        };
         let session = format!("{kind}.session.timeout.ms");
         let heartbeat = format!("{kind}.heartbeat.interval.ms");
         if number(&session) <= number(&heartbeat) {

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::def::BROKER;
 use super::def::sasl::SaslConfig;
 use super::def::tls::{ClientAuth, TlsConfig};
+use super::key::Key;
 use super::listener_keys::{MECHANISMS, prefix_of};
 use super::listeners::Protocol;
 use super::settings::Settings;
@@ -23,10 +23,8 @@ pub struct ListenerSecurity {
 
 impl ListenerSecurity {
     pub(super) fn of(settings: &Settings, listener: &str, protocol: Protocol) -> Self {
-        let text = |mechanism: Option<&str>, key: &'static str| {
-            let key = BROKER.find(key).expect("an area declares its keys");
-            settings.listener_text(listener, mechanism, key)
-        };
+        let text =
+            |mechanism: Option<&str>, key: &Key| settings.listener_text(listener, mechanism, key);
         let sasl = |mechanism| SaslConfig::read(|key| text(mechanism, key).map(Into::into));
         let has_own = |mechanism: &&str| {
             let prefix = prefix_of(listener, Some(mechanism));

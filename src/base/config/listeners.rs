@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::check::elements_of;
 use crate::bind::LOCALHOST;
+use crate::cold::ColdCollect;
 
 /// One address to listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -265,7 +266,7 @@ pub(super) fn protocol_map(plain: &str) -> Result<BTreeMap<String, Protocol>, St
             })?;
             Ok((name.trim().to_ascii_uppercase(), protocol))
         })
-        .collect()
+        .cold_try_collect()
 }
 
 pub(super) fn check_protocol_map(plain: &str) -> Result<(), String> {
@@ -288,7 +289,7 @@ pub(super) fn overrides(plain: &str) -> Result<BTreeMap<String, i32>, String> {
             }
             Ok((address.trim().trim_matches(['[', ']']).to_owned(), number))
         })
-        .collect()
+        .cold_try_collect()
 }
 
 pub(super) fn check_overrides(plain: &str) -> Result<(), String> {

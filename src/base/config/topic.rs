@@ -1,7 +1,6 @@
 //! The effective configuration of a topic for the log and the partition. −1 means unlimited for the
 //! same keys as in Kafka.
 
-use super::def::TOPIC;
 pub use super::def::topic::{
     CompressionName, CompressionType, Flush, SubjectStrategy, TimestampType, TopicConfig,
 };
@@ -15,10 +14,7 @@ pub const DELIVERY_DELAY_MAX: &str = "delivery.delay.max.ms";
 impl TopicConfig {
     /// The configuration of a topic with `overrides`, on a broker with these settings.
     pub fn resolve(settings: &Settings, overrides: &Overrides) -> Self {
-        let mut config = TopicConfig::read(|name| {
-            let key = TOPIC.find(name).expect("TopicConfig declares its keys");
-            settings.resource_text(key, overrides)
-        });
+        let mut config = TopicConfig::read(|key| settings.resource_text(key, overrides));
         if settings.derives_min_isr() && !overrides.contains_key(MIN_INSYNC_REPLICAS) {
             config.min_insync_replicas = MinIsr::Derived;
         }
@@ -31,17 +27,20 @@ impl TopicConfig {
     }
 
     /// `None` unless a link still copies this topic. Only the link writes to it then.
+    #[inline]
     pub fn active_mirror(&self) -> Option<&Mirror> {
         (self.mirror.as_ref()).filter(|it| it.state != MirrorState::Promoted)
     }
 
     /// Whether `klamm topic restore` is still copying the topic.
+    #[inline]
     pub fn is_being_restored(&self) -> bool {
         self.mirror.as_ref().is_some_and(|it| it.is_restore)
     }
 
     /// Maximum age of the active segment (`LogConfig.maxSegmentMs`). The active segment is not
     /// compacted, so klamm must close it before its records exceed `max.compaction.lag.ms`.
+    #[inline]
     pub fn max_segment_ms(&self) -> i64 {
         if self.cleanup_compact && self.max_compaction_lag_ms > 0 {
             self.segment_ms.min(self.max_compaction_lag_ms)

@@ -1,10 +1,11 @@
 //! Converts plain text to the types that the code reads.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::fmt;
 
 use super::check::{HIDDEN, elements_of};
-use super::key::Type;
+use super::key::{Key, Type};
 
 /// A type of a key's field.
 pub(super) trait Value: Sized {
@@ -14,16 +15,42 @@ pub(super) trait Value: Sized {
     fn read(text: Option<&str>) -> Option<Self>;
 }
 
-/// The values of a resource, from a function that returns the plain text of a key.
-///
-/// Invariant: [`Key::check`](super::key::Key::check) has accepted every text, so it can be parsed as
-/// the key's type.
-pub(super) struct Values<F>(pub F);
+/// Returns the plain text of a key.
+pub(super) type TextOf<'f, 'a> = &'f dyn Fn(&'static Key) -> Option<Cow<'a, str>>;
 
-impl<'a, F: Fn(&'static str) -> Option<Cow<'a, str>>> Values<F> {
-    pub fn get<T: Value>(&self, key: &'static str) -> T {
-        let text = (self.0)(key);
-        T::read(text.as_deref()).unwrap_or_else(|| panic!("{key} has a value that was not checked"))
+/// The values of the keys of one area.
+///
+/// Invariant: [`Key::check`] has accepted every text, so it can be parsed as the key's type.
+pub(super) struct Values<'f, 'a> {
+    keys: &'static [Key],
+    text_of: TextOf<'f, 'a>,
+    /// The index of the last key that was read. Most are read in their order.
+    last: Cell<usize>,
+}
+
+impl<'f, 'a> Values<'f, 'a> {
+    pub fn new(keys: &'static [Key], text_of: TextOf<'f, 'a>) -> Self {
+        Self {
+            keys,
+            text_of,
+            last: Cell::new(0),
+        }
+    }
+
+    pub fn get<T: Value>(&self, name: &'static str) -> T {
+        T::read(self.text(name).as_deref())
+            .unwrap_or_else(|| panic!("{name} has a value that was not checked"))
+    }
+
+    fn text(&self, name: &'static str) -> Option<Cow<'a, str>> {
+        for step in 0..self.keys.len() {
+            let index = (self.last.get() + step) % self.keys.len();
+            if self.keys[index].name == name {
+                self.last.set(index);
+                return (self.text_of)(&self.keys[index]);
+            }
+        }
+        panic!("{name} is not a key of its area")
     }
 }
 

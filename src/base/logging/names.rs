@@ -28,7 +28,6 @@ const RENAMED: &[(&str, &str)] = &[
         "klamm::coordinator::share",
     ),
     ("klamm_broker::api", "klamm::api"),
-    ("klamm_broker::server", "klamm::server"),
     ("klamm_broker::cluster_view", "klamm::broker"),
     ("klamm_broker::delivery", "klamm::broker::share"),
     (

@@ -89,6 +89,7 @@ impl Default for MetadataImage {
 impl MetadataImage {
     /// Offset of the last entry of the metadata log in this image; −1 if there is none. ApiVersions
     /// returns it as the epoch of the finalized features, because it never decreases.
+    #[inline]
     pub fn offset(&self) -> Offset {
         self.offset
     }
@@ -138,6 +139,7 @@ impl MetadataImage {
         &self.brokers
     }
 
+    #[inline]
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<BrokerRegistration>> {
         self.brokers.get(&id)
     }
@@ -212,6 +214,7 @@ impl MetadataImage {
         &self.schema_ids
     }
 
+    #[inline]
     pub fn links(&self) -> &LinksImage {
         &self.links
     }

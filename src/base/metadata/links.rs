@@ -105,6 +105,7 @@ pub struct LinksImage {
 }
 
 impl LinksImage {
+    #[inline]
     pub fn all(&self) -> &BTreeMap<Arc<str>, Arc<Link>> {
         &self.links
     }

@@ -10,6 +10,7 @@
 //! They erase the type of the work, because tokio compiles its tasks once for each type (decision 29).
 
 mod disk_mutex;
+mod joining;
 mod own_thread;
 mod panics;
 mod reserve;
@@ -20,12 +21,13 @@ use std::thread;
 use std::{io, process};
 
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{self, BoxFuture};
 use tokio::task::JoinHandle;
 use tokio::task::coop::unconstrained;
 use tracing::error;
 
 pub use self::disk_mutex::DiskMutex;
+pub use self::joining::{join_all, try_join_all};
 pub use self::own_thread::{OwnThread, ThreadHandle};
 pub use self::panics::{Panicked, Subtasks, blocking, catching, catching_now, wait_for_task};
 pub(crate) use self::reserve::Reserve;
@@ -82,7 +84,7 @@ fn spawn_boxed_thread<T: Send + 'static>(
 /// Waits for one future for each entry of a request. `join_all` alone takes quadratic time: tokio lets
 /// a task complete 128 operations in a turn, and all other futures are polled in vain in each turn.
 pub async fn join_many<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
-    unconstrained(join_all(futures)).await
+    unconstrained(future::join_all(futures)).await
 }
 
 fn end_process(task: &str) -> ! {

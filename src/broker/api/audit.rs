@@ -78,7 +78,7 @@ impl Session {
     }
 
     /// `user` must exist, because people type passwords in place of names.
-    pub(crate) fn audit_failed_login(
+    pub fn audit_failed_login(
         &self,
         mechanism: &'static str,
         user: Option<&Principal>,

@@ -36,6 +36,7 @@ impl Session {
         self.authorizer().is_some()
     }
 
+    #[inline]
     pub(super) fn verdict<'a>(
         &self,
         authorizer: &'a Authorizer,
@@ -132,6 +133,7 @@ impl Session {
             .is_some_and(|it| it.super_user(who).is_some())
     }
 
+    #[inline]
     fn decide(
         &self,
         authorizer: &Authorizer,

@@ -13,8 +13,8 @@ use super::session::{Context, Session};
 use super::table::requests::*;
 use super::table::{self, Access, each_api, first};
 use super::{
-    Answered, Handled, Served, access, changes, cluster, config, data, group, peer, run, share,
-    topic, transaction,
+    Answered, AnyApi, AnyResponse, Handled, Handling, Request, Served, access, changes, cluster,
+    config, data, group, handle, handle_any, is_frequent, peer, share, topic, transaction,
 };
 use crate::doctor::causes::access::Closing::{
     ExpiredLogin, NewVersion, OldVersion, OtherProtocol, UnreadableRequest,
@@ -22,7 +22,8 @@ use crate::doctor::causes::access::Closing::{
 use crate::doctor::causes::subject::{self, Subject};
 use crate::request_memory::Reserved;
 use klamm_base::metrics::authentication::Outcome;
-use klamm_protocol::header::{self, RequestHeader};
+use klamm_protocol::ApiRequest;
+use klamm_protocol::header;
 use klamm_protocol::outbox::Outbox;
 
 const SASL_AUTHENTICATE: i16 = 36;
@@ -30,7 +31,7 @@ const SASL_AUTHENTICATE: i16 = 36;
 /// learns from the response to JoinCluster what is missing.
 const NODE_HANDSHAKE: [&str; 3] = ["PeerHello", "PeerProof", "JoinCluster"];
 
-type Handle = fn(&Arc<Session>, &RequestHeader, Bytes, Option<Reserved>, &mut Outbox) -> Handled;
+type Handle = fn(&Context, Bytes) -> Handling<AnyResponse>;
 
 macro_rules! by_class {
     (Change, $context:ident, $request:ident, $handle:path) => {
@@ -43,18 +44,23 @@ macro_rules! by_class {
 
 macro_rules! handlers {
     ($( $name:ident($request:ident) $min:literal ..= $max:literal $class:ident => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? $([subject: $subject:ident])? ; )*) => {
-        /// By the row of the table.
-        static HANDLERS: &[Handle] = &[$( run::<$request> ),*];
+        /// By the row of the table. As a `static`, it would compile every handler into the unit tests.
+        const HANDLERS: &[Option<Handle>] = &[$(
+            if is_frequent($request::KEY) { None } else { Some(handle_any::<$request>) }
+        ),*];
 
         $( impl Served for $request {
+            #[inline]
             fn handle(self, context: &Context) -> Reply<Self::Response> {
                 by_class!($class, context, self, $($module)::+::handle)
             }
 
+            #[inline]
             fn subject(&self) -> Option<Subject> {
                 first!($(subject::$subject(self),)? None)
             }
 
+            #[inline]
             fn each_slice(response: &Self::Response, visit: &mut dyn FnMut(&Bytes)) {
                 first!($($each_slice,)? |_: &Self::Response, _: &mut dyn FnMut(&Bytes)| {})(response, visit)
             }
@@ -78,6 +84,7 @@ const JOIN_PATIENCE: Duration = Duration::from_secs(5);
 /// Handles a request frame up to the end of the ordered phase. A response that is ready immediately
 /// is written to `outbox`. Returns an error if the frame has no known API or version; the
 /// connection must then be closed.
+#[inline]
 pub fn dispatch(
     session: &Arc<Session>,
     mut frame: Bytes,
@@ -127,7 +134,19 @@ pub fn dispatch(
     let handled = match header::take(&mut frame, flexible && supported) {
         Ok(header) if supported => {
             session.set_client_id(header.client_id.as_deref());
-            HANDLERS[row](session, &header, frame, memory, outbox)
+            let request = Request {
+                session,
+                header: &header,
+                body: frame,
+                reserved: memory,
+            };
+            match api.key {
+                ProduceRequest::KEY => {
+                    request.run::<ProduceRequest>(handle::<ProduceRequest>, outbox)
+                }
+                FetchRequest::KEY => request.run::<FetchRequest>(handle::<FetchRequest>, outbox),
+                _ => run_any(row, request, outbox),
+            }
         }
         Ok(header) => cluster::api_versions::unsupported_version(session, &header, outbox),
         Err(e) => Handled::Close(format!("{}: {e}", api.name)),
@@ -137,6 +156,12 @@ pub fn dispatch(
         version: requested.version,
         handled,
     })
+}
+
+#[inline(never)]
+fn run_any(row: usize, request: Request, outbox: &mut Outbox) -> Handled {
+    let handle = HANDLERS[row].expect("`dispatch` runs the frequent APIs itself");
+    request.run::<AnyApi>(handle, outbox)
 }
 
 /// Why a request in this version closes the connection. Names the client, because its own log shows
@@ -172,6 +197,7 @@ fn report_unsupported(
 /// Holds a client's request until this broker has joined its cluster, which takes a moment after a
 /// restart. If it takes longer, the connection is closed, so that the client tries another broker.
 /// Closing it at once would make some clients believe that they must authenticate.
+#[inline] // Otherwise this crate would compile a second copy of `dispatch`.
 fn hold(session: Arc<Session>, frame: Bytes, memory: Option<Reserved>) -> Handled {
     let future = Box::pin(async move {
         let joined = session.broker.membership.joined.wait();
@@ -199,6 +225,7 @@ fn hold(session: Arc<Session>, frame: Bytes, memory: Option<Reserved>) -> Handle
 
 /// Decides whether a frame may be handled as a request. Returns its result if it is a message of
 /// SASL without a header. An error closes the connection.
+#[inline]
 fn admit(session: &Arc<Session>, frame: &Bytes) -> Result<Option<Dispatched>, String> {
     let key = header::peek(frame).map(|api| api.key);
     let api = key.and_then(table::find);

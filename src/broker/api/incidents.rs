@@ -45,7 +45,7 @@ impl Session {
         }
     }
 
-    pub(crate) fn report_closing(&self, why: Closing, cause: &str) {
+    pub fn report_closing(&self, why: Closing, cause: &str) {
         self.report(access::closed(why, cause, self.security_protocol()));
     }
 
@@ -60,10 +60,12 @@ impl Session {
 pub(super) struct Watched(Option<(Arc<Session>, Subject)>);
 
 impl Watched {
+    #[inline]
     pub fn new(session: &Arc<Session>, subject: Option<Subject>) -> Self {
         Self(subject.map(|it| (session.clone(), it)))
     }
 
+    #[inline]
     pub fn answered(&self, error_code: i16) {
         if let Some((session, subject)) = &self.0
             && let Some(code) = ErrorCode::try_from_code(error_code)

@@ -99,28 +99,6 @@ pub trait Served:
     fn each_slice(response: &Self::Response, visit: &mut dyn FnMut(&Bytes));
 }
 
-/// Decodes the request, runs its handler and encodes the response. Every row of the table uses
-/// this.
-fn run<R: Served>(
-    session: &Arc<Session>,
-    header: &RequestHeader,
-    body: Bytes,
-    reserved: Option<Reserved>,
-    outbox: &mut Outbox,
-) -> Handled {
-    let request = Request {
-        session,
-        header,
-        body,
-        reserved,
-    };
-    if const { is_frequent(R::KEY) } {
-        request.run::<R>(handle::<R>, outbox)
-    } else {
-        request.run_any(handle_any::<R>, outbox)
-    }
-}
-
 /// These APIs have their own copy of the code below. All others share one, at the price of an allocation (decision 29).
 const fn is_frequent(api_key: i16) -> bool {
     api_key == ProduceRequest::KEY || api_key == FetchRequest::KEY
@@ -146,15 +124,7 @@ struct Request<'a> {
 }
 
 impl Request<'_> {
-    #[inline(never)]
-    fn run_any(
-        self,
-        handle: fn(&Context, Bytes) -> Handling<AnyResponse>,
-        outbox: &mut Outbox,
-    ) -> Handled {
-        self.run::<AnyApi>(handle, outbox)
-    }
-
+    /// Decodes the request, runs its handler and encodes the response.
     fn run<A: Answers>(
         self,
         handle: impl FnOnce(&Context, Bytes) -> Handling<A::Response>,

@@ -58,6 +58,7 @@ impl Effective {
         }
     }
 
+    #[inline]
     pub fn config(&self) -> Guard<Arc<BrokerConfig>> {
         self.config.load()
     }

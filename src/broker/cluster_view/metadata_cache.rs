@@ -25,6 +25,7 @@ impl Default for MetadataCache {
 }
 
 impl MetadataCache {
+    #[inline]
     pub fn image(&self) -> Guard<Arc<MetadataImage>> {
         self.image.load()
     }

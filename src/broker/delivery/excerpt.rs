@@ -65,7 +65,7 @@ impl Excerpt {
         let thinned = with_body(batch, |body| {
             let expected = self.share_of(header, body.len());
             (expected < header.size())
-                .then(|| retain_offsets(header, body, self.acquired_in(header), out).ok())?
+                .then(|| retain_offsets(header, body, &mut self.acquired_in(header), out).ok())?
         });
         thinned.is_some_and(|it| it.record_count > 0 && it.size() < header.size())
     }

@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::{sleep, timeout};
 
@@ -27,6 +26,7 @@ use crate::Broker;
 use klamm_base::config::ShareGroupConfig;
 use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
 use klamm_base::ids::{BrokerId, TopicId, TopicPartition};
+use klamm_base::tasks::join_all;
 use klamm_base::time::Mono;
 use klamm_protocol::jobs::{CallWorkersRequest, FindIdleWorkersRequest, SINCE_LEVEL};
 use klamm_protocol::peer::{Purpose, VERSION};

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 
 use crate::Broker;
 use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, Offset, TopicId};
+use klamm_base::tasks::join_all;
 use klamm_protocol::doctor::{
     FindUnreadRequest, FindUnreadResponse, LogFacts, SINCE_LEVEL, WantedPartition,
 };

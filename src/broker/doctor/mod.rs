@@ -12,7 +12,7 @@
 //! - a survey sends one request to each leader, however many groups there are, and never reads the bucket;
 //! - a partition whose leader does not answer in time is unknown.
 
-pub(crate) mod causes;
+pub mod causes;
 mod commits;
 pub(crate) mod fetches;
 mod habits;

@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::Broker;
 use klamm_base::ids::{Offset, TopicId};
-use klamm_base::tasks::blocking;
+use klamm_base::tasks::{blocking, join_all};
 use klamm_coordinator::group::record::owned;
 use klamm_coordinator::share_state::record::ShareKey;
 use klamm_protocol::doctor::{FindUnreadRequest, FindUnreadResponse, LogFacts};

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use tokio::time::sleep;
 
 use crate::Broker;
 use crate::delivery::state::AT_ONCE;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::join_all;
 use klamm_coordinator::group::facts::{GroupFacts, Position, Readers, SharePosition};
 use klamm_coordinator::group::record::owned;
 use klamm_coordinator::share_state::record::ShareKey;

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -14,6 +13,7 @@ use klamm_base::cold::ColdSort;
 use klamm_base::events::{Event, Kind};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
+use klamm_base::tasks::join_all;
 use klamm_protocol::events::CopyEventsRequest;
 use klamm_protocol::peer::{Purpose, VERSION};
 

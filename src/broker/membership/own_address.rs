@@ -12,6 +12,7 @@ pub struct OwnAddress {
 }
 
 impl OwnAddress {
+    #[inline]
     pub fn is_in_doubt(&self) -> bool {
         self.is_in_doubt.load(Ordering::Acquire)
     }

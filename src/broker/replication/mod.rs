@@ -1,6 +1,6 @@
 //! Keeps the replicas on this node equal to those on others, and tells the controller about them.
 
-pub(crate) mod alarm;
+pub mod alarm;
 pub mod balancing;
 pub mod deletions;
 pub mod directories;

@@ -5,13 +5,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 
 use crate::Broker;
 use klamm_base::ids::{BrokerId, NO_PRODUCER_EPOCH, ProducerEpoch, ProducerId, TopicPartition};
-use klamm_base::tasks::blocking;
+use klamm_base::tasks::{blocking, join_all};
 use klamm_coordinator::shard::Producer;
 use klamm_coordinator::shards::Later;
 use klamm_coordinator::transaction::request::{InitProducerId, Refused, SeenEpoch};

@@ -11,7 +11,6 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kafka_protocol::messages::DescribeQuorumRequest;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::protocol::StrBytes;
@@ -23,7 +22,7 @@ use klamm_base::cold::ColdCollect;
 use klamm_base::coordinator_topics::TRANSACTION_STATE;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{NO_LEADER, Offset, ProducerId, TimestampMs, TopicPartition};
-use klamm_base::tasks::blocking;
+use klamm_base::tasks::{blocking, join_all};
 use klamm_base::time::millis;
 use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
 use klamm_coordinator::shard::{EndOfTransaction, Producer, TransactionResult};

@@ -4,7 +4,6 @@
 
 use std::collections::HashMap;
 
-use futures_util::future::try_join_all;
 use kafka_protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -15,6 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::transactions::node_requests::NodeRequests;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
+use klamm_base::tasks::try_join_all;
 use klamm_coordinator::transaction::request::{AddPartitions, Verified};
 use klamm_protocol::peer::Purpose;
 

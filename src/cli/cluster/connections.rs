@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
-use futures_util::future::try_join_all;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
@@ -15,8 +14,10 @@ use crate::error::{CliError, Result};
 use crate::outcome::{ask_reachable, report_stopped};
 use crate::output::{Format, Table, note, or_dash};
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::BrokerId;
 use klamm_base::open_connections::{OpenConnection, OpenConnections};
+use klamm_base::tasks::try_join_all;
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
 use klamm_client::configs::ConfigResource;
@@ -95,7 +96,7 @@ impl Connections {
             }
             rows.extend(changes(before, after, self.over));
         }
-        rows.sort_by(|a, b| b.traffic().total_cmp(&a.traffic()));
+        rows.cold_sort_by(|a, b| b.traffic().total_cmp(&a.traffic()));
         format.print(&rows, || table(&rows))?;
         completeness
     }

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use futures_util::future::join_all;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 
 use crate::connect::existing_topic;
 use crate::error::Result;
 use crate::outcome::{report_stopped, show};
 use crate::output::{Format, Table, or_dash};
+use klamm_base::cold::ColdSort;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::join_all;
 use klamm_client::Client;
 use klamm_client::cluster::topic_name;
 use klamm_client::log_dirs::{Dir, dirs_of};
@@ -130,7 +131,7 @@ fn replicas_table(dirs: &[Dir]) -> String {
         .iter()
         .flat_map(|dir| dir.partitions.iter().map(move |p| (p, dir)))
         .collect();
-    rows.sort_by(|(a, d), (b, e)| {
+    rows.cold_sort_by(|(a, d), (b, e)| {
         (&a.topic, a.partition, d.broker).cmp(&(&b.topic, b.partition, e.broker))
     });
     for (p, dir) in rows {

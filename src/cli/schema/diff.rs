@@ -12,6 +12,7 @@ use super::layout::pretty;
 use super::lookup;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
+use klamm_base::cold::ColdSort;
 use klamm_base::visible::escaped;
 use klamm_client::registry::{
     Definition, Pending, Reference, Registry, RegistryError, Stored, Version,
@@ -174,7 +175,7 @@ impl Texts<'_> {
         let normalize = self.normalize || self.registry.normalizes(subject).await?;
         let mut references = file.references.clone();
         if normalize {
-            references.sort();
+            references.cold_sort();
             references.dedup();
         }
         let mut new = Side {

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::error::Result;
 use crate::output::{Format, Table, lines, or_dash};
+use klamm_base::cold::ColdSort;
 use klamm_client::name::NameOrPattern;
 use klamm_client::registry::{Registry, RegistryError, Stored};
 
@@ -48,7 +49,7 @@ impl List {
         let mut names = registry.subjects(self.deleted).await?;
         let chosen = &self.subjects;
         names.retain(|name| chosen.is_empty() || chosen.iter().any(|it| it.matches(name)));
-        names.sort();
+        names.cold_sort();
         if self.names {
             return format.print(&names, || lines(&names));
         }
@@ -76,7 +77,7 @@ impl List {
         }
         let mut all = Vec::new();
         for (subject, mut rows) in subjects {
-            rows.sort_by_key(|row| row.version);
+            rows.cold_sort_by_key(|row| row.version);
             if rows.is_empty() {
                 rows.push(Row {
                     subject,

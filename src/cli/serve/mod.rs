@@ -66,7 +66,6 @@ Set configs in the file, as environment variables (log.retention.hours is
 KLAMM_LOG_RETENTION_HOURS) or with --set. Later sources in this list override earlier ones;
 --listen, --data, --join and --secret-file override all. 'klamm config keys' lists all configs.";
 
-/// Run a broker
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub struct ServeArgs {

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use futures_util::future::join_all;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsPartition;
 
+use klamm_base::tasks::join_all;
 use klamm_client::Client;
 use klamm_client::cluster::topic_name;
 use klamm_client::metadata::Topic;

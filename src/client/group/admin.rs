@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::try_join_all;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
@@ -17,6 +16,7 @@ use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
 use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_base::tasks::try_join_all;
 use klamm_network::connection::ClientError;
 use klamm_protocol::supplement::DeleteGroupsResponse;
 

@@ -1,7 +1,5 @@
 //! Reads the batches of one partition as they are stored.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -13,6 +11,7 @@ use crate::consumer::late::{self, PATIENT_WAIT, are_records_late};
 use crate::metadata::Topic;
 use crate::offsets::IsolationLevel;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::batch::BatchHeader;
@@ -94,7 +93,7 @@ impl<'a> PartitionReader<'a> {
             .leader
             .ok_or_else(|| refused(ErrorCode::LeaderNotAvailable))?;
         let wanted = [(self.partition.clone(), offset)];
-        let ids = BTreeMap::from([(self.partition.topic.clone(), self.topic_id)]);
+        let ids = [(self.partition.topic.clone(), self.topic_id)].cold_collect();
         let mut rows = fetch(self.client, leader, options, StrBytes::new(), &wanted, &ids).await?;
         let (_, data) = rows
             .pop()

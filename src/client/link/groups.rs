@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::{join_all, try_join_all};
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -22,6 +21,7 @@ use crate::group::offsets::{GROUPS, NAMES, coordinator_moved};
 use klamm_base::ErrorCode;
 use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, Offset, TopicId};
+use klamm_base::tasks::{join_all, try_join_all};
 use klamm_network::connection::{ClientError, Connection};
 use klamm_protocol::links::COPY_TAG;
 use klamm_protocol::restores::RESTORE_TAG;

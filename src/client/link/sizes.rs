@@ -5,8 +5,6 @@
 
 use std::collections::{HashMap, HashSet};
 
-use futures_util::future::join_all;
-
 use super::source;
 use crate::Client;
 use crate::configs::ConfigEntry;
@@ -14,6 +12,7 @@ use crate::log_dirs::{Dir, dirs_of};
 use crate::metadata::Topic;
 use crate::offsets::OffsetSpec;
 use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_base::tasks::join_all;
 
 /// The configs with which Kafka, Confluent, Aiven and Redpanda keep records in a bucket.
 const TIERED: [&str; 5] = [

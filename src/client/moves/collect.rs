@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::{Instant, sleep};
 
@@ -18,6 +17,7 @@ use klamm_base::ErrorCode;
 use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::Roles;
+use klamm_base::tasks::join_all;
 use klamm_network::connection::ClientError;
 use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, BalancedNode};
 

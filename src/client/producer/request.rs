@@ -12,6 +12,7 @@ use super::delivery::Delivered;
 use super::options::Acks;
 use crate::cluster::{Client, topic_name};
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, NO_LEADER, ProducerEpoch, ProducerId, TopicId};
 use klamm_network::connection::ClientError;
 use klamm_network::connection::error_explanation::OWN_TOPIC;
@@ -89,7 +90,7 @@ pub(super) async fn produce(
         return Ok(batches
             .iter()
             .map(|batch| (batch.partition, Ok(unknown)))
-            .collect());
+            .cold_collect());
     }
     let response = connection.send_waiting(&request, version, wait).await?;
     let rows = response
@@ -119,5 +120,5 @@ pub(super) async fn produce(
                 ))
             }
         };
-    Ok(rows.map(|row| (row.index, result(&row))).collect())
+    Ok(rows.map(|row| (row.index, result(&row))).cold_collect())
 }

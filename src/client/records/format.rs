@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::escapes::escaped;
 use crate::times;
+use klamm_base::cold::ColdSort;
 use klamm_base::visible::is_hidden;
 use klamm_protocol::record::owned::Record;
 
@@ -104,7 +105,7 @@ impl RecordFormat {
     pub fn of_fields(fields: &[Field]) -> Self {
         let mut fields = fields.to_vec();
         fields.push(Field::Value);
-        fields.sort_unstable();
+        fields.cold_sort();
         fields.dedup();
         let mut pieces = Vec::new();
         for field in fields {

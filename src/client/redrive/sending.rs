@@ -6,8 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures_util::future::join_all;
-
 use super::origins::Job;
 use crate::bounds::settled_bounds;
 use crate::metadata::Topic;
@@ -17,6 +15,7 @@ use crate::{Client, Producer};
 use klamm_base::ErrorCode;
 use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{ProducerEpoch, ProducerId, TopicPartition};
+use klamm_base::tasks::join_all;
 use klamm_base::time::Clock;
 use klamm_network::connection::ClientError;
 

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use futures_util::future::try_join_all;
 use hyper::Method;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -12,6 +11,7 @@ use serde_json::{Map, Value, json};
 use super::calls::{config_path, encoded, if_shown, optional};
 use super::{Registered, Registry, RegistryError};
 use klamm_base::cold::{ColdCollect, ColdSort};
+use klamm_base::tasks::try_join_all;
 use klamm_schema::contexts::context_of;
 
 const SUBJECTS_AT_ONCE: usize = 8;

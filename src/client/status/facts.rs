@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;
 use kafka_protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use tokio::time::timeout;
@@ -23,6 +23,7 @@ use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicPartition};
 use klamm_base::metadata::{Roles, is_under_replicated};
+use klamm_base::tasks::join_all;
 use klamm_network::connection::ClientError;
 use klamm_protocol::balance::{Action, BalanceRequest};
 use klamm_protocol::node_state::{DescribeNodeResponse, NodeConcern};

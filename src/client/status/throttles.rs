@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::join_all;
-
 use crate::configs::{ConfigResource, ConfigSource};
 use crate::metadata::Partition;
 use crate::{Client, ClusterMetadata};
 use klamm_base::cold::ColdCollect;
 use klamm_base::config::throttled_replicas::ThrottledReplicas;
 use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_base::tasks::join_all;
 
 /// The role in which a node is throttled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

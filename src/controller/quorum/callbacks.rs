@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use tokio::time::{Instant, sleep_until};
 
 use super::message::{Request, Response};
@@ -13,6 +12,7 @@ use super::reachability::{self, CANNOT_CONNECT, Callback, Verdict, cannot_connec
 use super::shared::Shared;
 use klamm_base::concerns::Concerns;
 use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::tasks::join_all;
 
 pub async fn watch(shared: &Arc<Shared>, concerns: &Concerns) {
     let port = QuorumPort {

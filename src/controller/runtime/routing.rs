@@ -4,6 +4,7 @@
 //! Invariant: a change is sent to a second controller only if the first one has answered that it
 //! decided nothing, or if it never got the request.
 
+use std::any::Any;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +15,16 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::handle::ControllerHandle;
 use super::mailbox::not_controller;
+use crate::Controller;
 use crate::brokers::registration::Origin;
-use crate::request::{Call, ControllerRequest, Forwarded, Kind, read_forwarded};
+use crate::decision::Decision;
+use crate::request::{Call, ControllerRequest, Forwarded, Kind, Moment, read_forwarded};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
 use klamm_network::connection::ClientError;
-use klamm_protocol::ApiMessage;
 use klamm_protocol::peer::{ForwardRequest, ForwardResponse, VERSION};
+use klamm_protocol::{ApiMessage, CodecError};
 
 /// Longest time to look for an active controller. Callers with less patience stop earlier.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
@@ -30,6 +33,54 @@ const RETRY_AFTER: Duration = Duration::from_millis(20);
 /// Time for the previous leader to answer the requests that it has received.
 const LAST_WORD: Duration = Duration::from_millis(100);
 
+type AnyResponse = Box<dyn Any + Send>;
+
+/// A [`ControllerRequest`] without its type, so that the routing is compiled once (decision 29).
+trait AnyRequest: Send + Sync {
+    fn kind(&self) -> Kind;
+    fn api(&self) -> (i16, &'static str);
+    fn write_body(&self, body: &mut BytesMut, version: i16) -> Result<(), CodecError>;
+    fn read_response(&self, body: Bytes, version: i16) -> Result<AnyResponse, CodecError>;
+    fn decide_any(
+        &self,
+        controller: &mut Controller,
+        at: &Moment<'_>,
+        call: Call,
+    ) -> Result<Decision<AnyResponse>, ApiError>;
+}
+
+impl<R: ControllerRequest> AnyRequest for R {
+    fn kind(&self) -> Kind {
+        R::KIND
+    }
+
+    fn api(&self) -> (i16, &'static str) {
+        (R::KEY, R::name())
+    }
+
+    fn write_body(&self, body: &mut BytesMut, version: i16) -> Result<(), CodecError> {
+        self.write(body, version)
+    }
+
+    fn read_response(&self, mut body: Bytes, version: i16) -> Result<AnyResponse, CodecError> {
+        Ok(Box::new(R::Response::read(&mut body, version)?))
+    }
+
+    fn decide_any(
+        &self,
+        controller: &mut Controller,
+        at: &Moment<'_>,
+        call: Call,
+    ) -> Result<Decision<AnyResponse>, ApiError> {
+        let decision = self.decide(controller, at, call)?;
+        Ok(Decision {
+            records: decision.records,
+            response: Box::new(decision.response),
+            atomic: decision.atomic,
+        })
+    }
+}
+
 impl ControllerHandle {
     /// Asks the active controller. `version` is the API version of the request.
     pub(super) async fn ask_version<R: ControllerRequest>(
@@ -37,7 +88,15 @@ impl ControllerHandle {
         request: R,
         version: i16,
     ) -> Result<R::Response, ApiError> {
-        let request = Arc::new(request);
+        let response = self.ask_any(Arc::new(request), version).await?.downcast();
+        Ok(*response.expect("a request gets its own type of response"))
+    }
+
+    async fn ask_any(
+        &self,
+        request: Arc<dyn AnyRequest>,
+        version: i16,
+    ) -> Result<AnyResponse, ApiError> {
         let mut leaders = self.shared.quorum.leaders();
         let deadline = Instant::now() + GIVE_UP_AFTER;
         loop {
@@ -48,7 +107,7 @@ impl ControllerHandle {
                 None => Err(not_controller()),
             };
             let error = match answer {
-                Err(error) if may_ask_again(R::KIND, error.code) => error,
+                Err(error) if may_ask_again(request.kind(), error.code) => error,
                 answer => return answer,
             };
             let now = Instant::now();
@@ -63,11 +122,11 @@ impl ControllerHandle {
         }
     }
 
-    async fn ask_here<R: ControllerRequest>(
+    async fn ask_here(
         &self,
-        request: &Arc<R>,
+        request: &Arc<dyn AnyRequest>,
         version: i16,
-    ) -> Result<R::Response, ApiError> {
+    ) -> Result<AnyResponse, ApiError> {
         let (request, client) = (request.clone(), self.client.as_deref().cloned());
         let call = Call {
             version,
@@ -76,27 +135,28 @@ impl ControllerHandle {
         let answer = self
             .shared
             .post
-            .submit(R::KIND, move |controller, at| {
+            .submit(request.kind(), move |controller, at| {
                 controller.requested_by(client);
-                request.decide(controller, at, call)
+                request.decide_any(controller, at, call)
             })
             .await;
         self.saw(self.image().offset());
         answer
     }
 
-    async fn ask_node<R: ControllerRequest>(
+    async fn ask_node(
         &self,
         leader: BrokerId,
-        request: &R,
+        request: &dyn AnyRequest,
         version: i16,
-    ) -> Result<R::Response, ApiError> {
+    ) -> Result<AnyResponse, ApiError> {
+        let (api_key, api) = request.api();
         let unusable = |what: &str, error: &dyn std::fmt::Display| {
-            tracing::error!(api = R::name(), version, %error, "{what}; please report this");
+            tracing::error!(api, version, %error, "{what}; please report this");
             ApiError::from(ErrorCode::UnknownServerError)
         };
         let mut body = BytesMut::new();
-        request.write(&mut body, version).map_err(|error| {
+        request.write_body(&mut body, version).map_err(|error| {
             unusable("a request to the controller could not be encoded", &error)
         })?;
         let client = self.client.as_deref();
@@ -107,14 +167,14 @@ impl ControllerHandle {
             client_address: client
                 .map(|it| it.address.clone().into())
                 .unwrap_or_default(),
-            api_key: R::KEY,
+            api_key,
             api_version: version,
             body: body.freeze(),
         };
         let connection = match self
             .shared
             .peers
-            .connection(leader, R::KIND.purpose())
+            .connection(leader, request.kind().purpose())
             .await
         {
             Ok(connection) => connection,
@@ -130,7 +190,7 @@ impl ControllerHandle {
             answer = connection.send_version(&forward, VERSION) => answer.map_err(|error| error.to_string()),
             () = self.deposed(leader) => Err("another node has become the active controller".into()),
         };
-        let mut response = match answer {
+        let response = match answer {
             Ok(response) => response,
             Err(error) => {
                 tracing::debug!(leader, %error, "the active controller did not answer");
@@ -142,7 +202,8 @@ impl ControllerHandle {
             let message = Some(response.error_message.to_string()).filter(|text| !text.is_empty());
             return Err(ApiError { code, message });
         }
-        R::Response::read(&mut response.body, version)
+        request
+            .read_response(response.body, version)
             .map_err(|error| unusable("a response of the controller could not be read", &error))
     }
 

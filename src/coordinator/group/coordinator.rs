@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use futures_util::future::join_all;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -46,7 +45,7 @@ use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::events::{Actor, Events};
 use klamm_base::ids::{LeaderEpoch, TopicId};
 use klamm_base::metadata::MetadataImage;
-use klamm_base::tasks::Restarter;
+use klamm_base::tasks::{Restarter, join_all};
 use klamm_base::{ApiError, ErrorCode};
 use klamm_storage::producer_state::VerificationGuard;
 

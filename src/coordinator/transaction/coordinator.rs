@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use futures_util::future::join_all;
 use kafka_protocol::messages::{describe_transactions_response, list_transactions_response};
 use kafka_protocol::protocol::StrBytes;
 
@@ -26,7 +25,7 @@ use crate::shards::{Later, Shards, Started};
 use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::ids::{LeaderEpoch, Offset, ProducerId, TopicPartition};
-use klamm_base::tasks::Restarter;
+use klamm_base::tasks::{Restarter, join_all};
 
 /// Longest time that a reply waits for its commit. Kafka uses the timeout of the request.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -15,8 +15,8 @@ use tracing::debug;
 use super::answer::Entrance;
 use super::login::Visitor;
 use super::socket::Socket;
-use klamm_broker::server::handover::HttpConnection;
 use klamm_network::security::sasl::sign_on;
+use klamm_server::handover::HttpConnection;
 
 /// Also the longest idle time between two requests. Load balancers close idle connections after 60 s.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);

@@ -12,9 +12,9 @@ mod socket;
 use std::sync::Arc;
 
 use self::answer::Entrance;
-use klamm_broker::server::handover::ServeHttp;
-use klamm_broker::server::shared::Shared;
 use klamm_registry::Registry;
+use klamm_server::handover::ServeHttp;
+use klamm_server::shared::Shared;
 use klamm_web::{Node, Routes};
 
 /// The routes of the parts that are enabled.

@@ -12,7 +12,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -28,7 +27,7 @@ use super::admitted::Admitted;
 use super::routes::App;
 use klamm_base::bind::{BindError, bind, listen};
 use klamm_base::system::system;
-use klamm_base::tasks::{Panicked, catching, spawn_isolated};
+use klamm_base::tasks::{Panicked, catching, join_all, spawn_isolated};
 
 const MAX_CONNECTIONS: usize = 64;
 const MAX_HEADERS: usize = 64;

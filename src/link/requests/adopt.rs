@@ -4,8 +4,6 @@
 
 use std::collections::HashSet;
 
-use futures_util::future::try_join_all;
-
 use super::Plan;
 use crate::Links;
 use crate::source::{self, TOPICS_AT_ONCE, copied_configs};
@@ -14,6 +12,7 @@ use klamm_base::cold::ColdCollect;
 use klamm_base::config::TopicConfig;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_base::metadata::MetadataImage;
+use klamm_base::tasks::try_join_all;
 use klamm_client::Client;
 use klamm_client::bounds::{Bounds, bounds};
 use klamm_client::link::batches::PartitionReader;

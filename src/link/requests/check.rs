@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 
-use futures_util::future::join_all;
 use kafka_protocol::messages::FetchRequest;
 
 use super::{Plan, Rejection};
@@ -11,6 +10,7 @@ use crate::{Links, source};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::{self, DescribeConfigs, Read, Write};
 use klamm_base::metadata::links::{Link, MirrorState};
+use klamm_base::tasks::join_all;
 use klamm_broker::Broker;
 use klamm_client::cluster::Topics;
 use klamm_client::link::inventory::Inventory;

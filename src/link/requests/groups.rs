@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::Plan;
@@ -14,6 +13,7 @@ use klamm_base::ErrorCode;
 use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::MetadataImage;
+use klamm_base::tasks::join_all;
 use klamm_client::link::groups::{AllOffsets, GroupOffsets};
 use klamm_network::connection::ClientError;
 use klamm_protocol::links::{AlterLinksRequest, DescribedLink, MirrorChange, Note};

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 
 use super::differences::{Difference, Ends, committable, differences, first_behind};
@@ -15,6 +14,7 @@ use klamm_base::ErrorCode;
 use klamm_base::cold::ColdCollect;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{TopicId, TopicPartition};
+use klamm_base::tasks::join_all;
 use klamm_base::time::Mono;
 use klamm_client::ClusterMetadata;
 use klamm_client::link::groups::{AllOffsets, CopiedOffset, GroupOffsets};

@@ -47,6 +47,7 @@ impl Groups {
         self.sorted.iter().map(|it| &it[GROUP.len()..])
     }
 
+    #[inline]
     pub(super) fn contains(&self, principal: &str) -> bool {
         !self.is_empty() && principal.starts_with(GROUP) && self.set.contains(principal)
     }

@@ -28,6 +28,7 @@ impl Principal {
     }
 
     /// Whether an ACL or a list of super users names this principal with `text`.
+    #[inline]
     pub fn is(&self, text: &str) -> bool {
         text.strip_prefix(USER)
             .and_then(|rest| rest.strip_prefix(':'))

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures_util::future::join_all;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -14,11 +13,9 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use klamm_base::metadata::MetadataImage;
-use klamm_base::tasks::{Subtasks, catching};
+use klamm_base::tasks::{Subtasks, catching, join_all};
 use klamm_broker::api::cluster::api_versions::versions;
 use klamm_broker::api::{Served, encode};
-use klamm_broker::server::listener::Listener;
-use klamm_broker::server::tls::accept as accept_tls;
 use klamm_network::security::tls::ServerTls;
 use klamm_protocol::frame::{self, Front};
 use klamm_protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
@@ -26,6 +23,8 @@ use klamm_protocol::outbox::Outbox;
 use klamm_protocol::peer::{PeerHelloRequest, PeerHelloResponse};
 use klamm_protocol::supplement::ApiVersionsRequest;
 use klamm_protocol::{ApiRequest, header};
+use klamm_server::listener::Listener;
+use klamm_server::tls::accept as accept_tls;
 
 /// Largest request. The expected ones are much smaller.
 const LARGEST: usize = 4096;

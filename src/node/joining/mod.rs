@@ -15,7 +15,6 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::{sleep, timeout};
 use tracing::info;
@@ -30,7 +29,7 @@ use klamm_base::config::protection::Protection;
 use klamm_base::disk::Disk;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::uuid64;
-use klamm_broker::server::listener::Listener;
+use klamm_base::tasks::join_all;
 use klamm_network::connection::{Address, ClientError, Connection, Resolver};
 use klamm_network::peer::handshake::{Greeted, Introduction, address_of, greet, introduce, open};
 use klamm_network::peer::kept_secret::KeptSecret;
@@ -39,6 +38,7 @@ use klamm_network::peer::secret::Secrets;
 use klamm_network::security::tls::TlsClient;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::peer::{JoinClusterRequest, VERSION};
+use klamm_server::listener::Listener;
 
 /// File with the id of the data directory, while the node joins.
 const JOINING: &str = "directory.id";

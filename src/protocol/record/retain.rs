@@ -77,7 +77,7 @@ pub fn retain(
 pub fn retain_offsets(
     header: &BatchHeader,
     body: &[u8],
-    offsets: impl Iterator<Item = RangeInclusive<Offset>>,
+    offsets: &mut dyn Iterator<Item = RangeInclusive<Offset>>,
     out: &mut Vec<u8>,
 ) -> Result<BatchHeader, MalformedRecord> {
     let start = out.len();

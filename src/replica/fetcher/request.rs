@@ -22,6 +22,7 @@ use kafka_protocol::messages::{BrokerId as WireBrokerId, FetchRequest};
 use super::{FetchOptions, Fetcher, MAX_IN_FLIGHT, Named, PartitionId, Session};
 use crate::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, INVALID_SESSION_ID, next_epoch};
 use crate::partition::FetchPosition;
+use klamm_base::cold::ColdCollect;
 use klamm_base::ids::LeaderEpoch;
 use klamm_base::time::Mono;
 
@@ -52,7 +53,7 @@ impl Fetcher {
             for followed in self.followed.values_mut() {
                 (followed.named, followed.in_session) = (None, false);
             }
-            self.changed = self.followed.keys().copied().collect();
+            self.changed = self.followed.keys().copied().cold_collect();
             self.forgotten.clear();
         }
         let request = self.sent + 1;

@@ -36,6 +36,7 @@ use super::uploaded::{Downloaded, ReadUploaded, UploadedRead};
 use super::waiters::Signal;
 use crate::disk_queues::DiskQueues;
 use klamm_base::ErrorCode;
+use klamm_base::cold::ColdSort;
 use klamm_base::hash;
 use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_base::metrics::Metrics;
@@ -183,7 +184,7 @@ impl ReplicaManager {
     /// The directories of logs without a topic.
     pub fn strays(&self) -> Vec<PathBuf> {
         let mut strays: Vec<_> = self.found.lock().values().map(Log::dir).collect();
-        strays.sort();
+        strays.cold_sort();
         strays
     }
 

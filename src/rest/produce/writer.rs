@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
@@ -22,6 +21,7 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, NO_LEADER};
 use klamm_base::metadata::TopicImage;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
+use klamm_base::tasks::join_all;
 use klamm_client::producer::{init_producer_id, partition_for_key};
 use klamm_client::retry::{Retry, pause};
 use klamm_network::connection::ClientError;

@@ -23,7 +23,6 @@ mod verdict;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -31,6 +30,7 @@ use crate::Tier;
 use crate::locks::{CUT, Ranked};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
+use klamm_base::tasks::join_all;
 use klamm_protocol::backup::{BackupStepRequest, BackupStepResponse, Step};
 use klamm_protocol::peer::Purpose;
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use uuid::Uuid;
@@ -22,6 +21,7 @@ use klamm_base::config::protection::Protection;
 use klamm_base::coordinator_topics::TRANSACTION_STATE;
 use klamm_base::ids::{BrokerId, Offset, TimestampMs};
 use klamm_base::metadata::MetadataImage;
+use klamm_base::tasks::join_all;
 use klamm_protocol::backup::{
     BackupStepRequest, CoordinatorEnd, NamedPartition, Outcome, PartitionProblem, Step,
 };

@@ -4,8 +4,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use futures_util::future::try_join_all;
-
 use super::RestoreError;
 use super::snapshots::{first_intact, read_catalog};
 use crate::catalog::Catalog;
@@ -19,6 +17,7 @@ use klamm_base::config::Settings;
 use klamm_base::coordinator_topics;
 use klamm_base::ids::{NO_LEADER, TimestampMs, TopicId};
 use klamm_base::metadata::{MetadataImage, TopicImage};
+use klamm_base::tasks::try_join_all;
 use klamm_controller::ClusterSettings;
 use klamm_protocol::backup::{DeletedTopic, ListBackupsResponse, ListedPoint};
 

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::rules::{self, Ages, refused};
@@ -13,7 +13,7 @@ use crate::{CONTROLLER_TIMEOUT, Tier};
 use klamm_base::config::{Overrides, TopicConfig};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicId};
 use klamm_base::metadata::{MetadataImage, TopicImage};
-use klamm_base::tasks::blocking;
+use klamm_base::tasks::{blocking, join_all};
 use klamm_base::{ApiError, ErrorCode};
 use klamm_broker::restores::Restores;
 use klamm_controller::ControllerHandle;

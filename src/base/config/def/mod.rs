@@ -186,8 +186,8 @@ macro_rules! keys {
             };
 
             /// Parses every field from the plain text of its key.
-            pub(in $crate::config) fn read<'a>(text: impl Fn(&'static str) -> Option<std::borrow::Cow<'a, str>>) -> Self {
-                let values = $crate::config::value::Values(text);
+            pub(in $crate::config) fn read<'a>(text: impl Fn(&'static $crate::config::key::Key) -> Option<std::borrow::Cow<'a, str>>) -> Self {
+                let values = $crate::config::value::Values::new(Self::AREA.keys, &text);
                 $(let $values = &values;)?
                 $name {
                     $($($field: values.get($key),)?)+

@@ -71,8 +71,8 @@ impl TlsConfig {
             };
             texts.extend(text.map(|text| (key.name, text)));
         }
-        Ok(Self::read(|name| {
-            texts.get(name).map(|text| Cow::Borrowed(&**text))
+        Ok(Self::read(|key| {
+            texts.get(key.name).map(|text| Cow::Borrowed(&**text))
         }))
     }
 }

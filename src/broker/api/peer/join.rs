@@ -10,7 +10,6 @@
 use std::fmt::Display;
 use std::net::SocketAddr;
 
-use futures_util::future::join_all;
 use kafka_protocol::protocol::StrBytes;
 use tracing::{info, warn};
 
@@ -21,7 +20,7 @@ use crate::api::session::{Context, Session};
 use klamm_base::ErrorCode;
 use klamm_base::config::protection::Protection;
 use klamm_base::ids::BrokerId;
-use klamm_base::tasks::{blocking, catching};
+use klamm_base::tasks::{blocking, catching, join_all};
 use klamm_controller::quorum::QuorumError;
 use klamm_network::connection::Address;
 use klamm_network::peer::occupant::Occupant;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
@@ -10,6 +9,7 @@ use crate::Broker;
 use klamm_base::cluster_clock::Verdict;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::join_all;
 use klamm_protocol::agreement::CompareNodesRequest;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::peer::VERSION;

@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use super::replicas::ask;
 use crate::Broker;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::join_all;
 use klamm_base::time::Mono;
 use klamm_protocol::repair::{ReadReplicaRequest, ReplicaOffset};
 use klamm_replica::fetcher::{Hindered, Obstacle};

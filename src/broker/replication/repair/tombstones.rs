@@ -8,12 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-
 use super::replicas::{ask, offset_in};
 use crate::Broker;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::tasks::join_all;
 use klamm_protocol::repair::ReadReplicaRequest;
 use klamm_replica::partition::{Partition, PurgeQuestion};
 

@@ -19,7 +19,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tracing::{debug, warn};
 
@@ -30,6 +29,7 @@ use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use klamm_base::crash_point::crash_point;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, TopicPartition};
+use klamm_base::tasks::join_all;
 use klamm_coordinator::mailbox::Mailbox;
 use klamm_coordinator::shard::EndOfTransaction;
 use klamm_coordinator::shards::Later;

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, IsTerminal};
 
 use clap::Args;
-use futures_util::future::join_all;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::ElectLeadersRequest;
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
@@ -18,6 +17,7 @@ use crate::outcome::tell_failures;
 use crate::output::{self, Format, Table, or_dash};
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::join_all;
 use klamm_client::Client;
 use klamm_client::cluster::{Topics, topic_name};
 use klamm_client::name::NameOrPattern;

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
-use futures_util::future::join_all;
 use serde::Serialize;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -24,6 +23,7 @@ use crate::error::{CliError, Result};
 use crate::output::{Format, note, print};
 use klamm_base::disk::RealDisk;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::join_all;
 use klamm_controller::quorum::recovery::{Recovery, RecoveryError, Report, Wish};
 use klamm_network::connection::{Address, Resolver};
 use klamm_network::peer::handshake::{greet, open};

@@ -10,6 +10,7 @@ use super::quorum;
 use crate::dump::kind::METADATA_DIR;
 use crate::error::{CliError, Result};
 use crate::output::Format;
+use klamm_base::cold::ColdSort;
 use klamm_base::disk::RealDisk;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_client::words::{plural, size};
@@ -156,14 +157,14 @@ fn collect(
     }
     // The directory of a partition without any log file is a partition, too.
     if !bases.is_empty() || promised.end_of(path) > 0 {
-        bases.sort_unstable();
+        bases.cold_sort();
         partitions.push(Partition {
             dir: path.to_owned(),
             bases,
             bytes,
         });
     }
-    dirs.sort();
+    dirs.cold_sort();
     // Directories that are being deleted may be incomplete. Set-aside records belong to no log.
     let live =
         |dir: &PathBuf| !dir.to_string_lossy().ends_with("-delete") && !dir.ends_with(SET_ASIDE);

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use openraft::error::{ClientWriteError, RaftError};
 use openraft::{CommittedLeaderId, EntryPayload, Raft};
 use parking_lot::Mutex;
@@ -38,7 +37,7 @@ use klamm_base::cold::ColdCollect;
 use klamm_base::disk::Disk;
 use klamm_base::ids::{BrokerId, Offset};
 use klamm_base::metadata::{Applied, MetadataImage, RecordBatch, uuid64};
-use klamm_base::tasks::spawn_vital;
+use klamm_base::tasks::{join_all, spawn_vital};
 use klamm_base::time::{Clock, Mono};
 use klamm_network::peer::Peers;
 

@@ -7,6 +7,7 @@ use ipnet::IpNet;
 use klamm_base::metadata::access::{Acl, AclOperation, AclPermission};
 
 /// Whether an ACL is about an operation from an address in canonical form.
+#[inline]
 pub(super) fn applies(acl: &Acl, host: IpAddr, operation: AclOperation) -> bool {
     covers(acl, operation) && includes(&acl.host, host)
 }
@@ -17,6 +18,7 @@ pub fn is_network(hosts: &str) -> bool {
 }
 
 /// A text that is not an address includes none. Kafka accepts such ACLs, too.
+#[inline]
 fn includes(hosts: &str, host: IpAddr) -> bool {
     hosts == "*"
         || match hosts.parse::<IpAddr>() {
@@ -27,6 +29,7 @@ fn includes(hosts: &str, host: IpAddr) -> bool {
 
 /// Whether an ACL is about an operation. A right to change something includes the right to see it;
 /// a denial does not include others.
+#[inline]
 fn covers(acl: &Acl, operation: AclOperation) -> bool {
     use AclOperation::*;
     let implied = match operation {

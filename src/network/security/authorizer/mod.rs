@@ -88,6 +88,7 @@ impl Authorizer {
     }
 
     /// The entry of `super.users` that names the user or one of its groups.
+    #[inline]
     pub fn super_user(&self, who: Requester<'_>) -> Option<&str> {
         self.super_users
             .iter()
@@ -96,6 +97,7 @@ impl Authorizer {
     }
 
     /// Decides whether a client may do an operation on a resource. `host` is its address.
+    #[inline]
     pub fn decide(
         &self,
         who: Requester<'_>,

@@ -17,6 +17,7 @@ impl<'a> Requester<'a> {
     }
 
     /// Whether a principal names the user or one of its groups. `User:*` does not.
+    #[inline]
     pub(super) fn is(self, principal: &str) -> bool {
         self.user.is(principal) || self.groups.contains(principal)
     }
@@ -29,6 +30,7 @@ impl<'a> Requester<'a> {
 }
 
 impl Principals for Requester<'_> {
+    #[inline]
     fn contains(&self, principal: &str) -> bool {
         principal == EVERYBODY || self.is(principal)
     }

@@ -162,7 +162,7 @@ impl Call<'_> {
             Ok((entry.at(), (entry.offset(-1)? + 1, metadata)))
         };
         let named = self.body.offsets.as_ref().map(|all| all.iter().map(after));
-        let named = named.map(Iterator::collect::<Result<BTreeMap<_, _>, Error>>);
+        let named = named.map(ColdCollect::cold_try_collect::<BTreeMap<_, _>, _, Error>);
         let (named, membership) = (named.transpose()?, self.instance.membership().await?);
         let returned = || without_metadata(self.instance.progress.borrow().returned());
         let (client, offsets) = (self.caller.client(), named.unwrap_or_else(returned));
@@ -201,11 +201,11 @@ impl Call<'_> {
         }
         let offsets = offsets.iter().flatten();
         let offsets = offsets.map(|it| Ok((it.at(), it.offset(0)?)));
-        let offsets = offsets.collect::<Result<_, Error>>()?;
+        let offsets = offsets.cold_try_collect::<_, _, Error>()?;
         let now = self.caller.node.broker().clock.wall_ms();
         let times = timestamps.iter().flatten();
         let times = times.map(|it| Ok((it.at(), it.time(now)?)));
-        let times = times.collect::<Result<_, Error>>()?;
+        let times = times.cold_try_collect::<_, _, Error>()?;
         self.move_to(offsets, times).await
     }
 

@@ -15,10 +15,10 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut, BytesMut};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::stream::Stream;
-use crate::api::reply::Pending;
-use crate::request_memory::{Claim, RequestMemory, Reserved, UNCOUNTED};
+use crate::stream::Stream;
 use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_broker::api::reply::Pending;
+use klamm_broker::request_memory::{Claim, RequestMemory, Reserved, UNCOUNTED};
 use klamm_protocol::frame::{self, Front, InvalidFrame};
 
 /// First buffer of an active connection; large enough for everything except bulk produce.

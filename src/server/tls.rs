@@ -10,12 +10,12 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
 
-use super::closed::Closed;
-use super::handover::begins_http;
-use super::stream::ENCRYPTED_AT_ONCE;
-use crate::Broker;
+use crate::closed::Closed;
+use crate::handover::begins_http;
+use crate::stream::ENCRYPTED_AT_ONCE;
 use klamm_base::metrics::ListenerMetrics;
 use klamm_base::tasks::{blocking, catching};
+use klamm_broker::Broker;
 use klamm_network::security::tls::{Refreshed, ServerTls, reason};
 
 /// The first byte that a client sends with TLS.

@@ -13,13 +13,13 @@ use bytes::BytesMut;
 use kafka_protocol::protocol::StrBytes;
 use tokio::io::{BufReader, duplex};
 
-use super::connection::Connection as Served;
-use super::shared::Shared;
-use super::stream::Stream;
-use crate::api::session::{Origin, ProvenNode, Session};
+use crate::connection::Connection as Served;
+use crate::shared::Shared;
+use crate::stream::Stream;
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
 use klamm_base::tasks::spawn_isolated;
+use klamm_broker::api::session::{Origin, ProvenNode, Session};
 use klamm_network::connection::{Address, ClientError, ClientOptions, Connection};
 use klamm_protocol::front::ActAsRequest;
 use klamm_protocol::peer::{Purpose, VERSION};

@@ -8,7 +8,7 @@
 //! Invariants: responses leave in the order of the requests. At most [`MAX_IN_FLIGHT`] responses
 //! are pending. As back-pressure, no further frame is handled while more than [`MAX_UNSENT`] bytes
 //! of responses are unsent, or while a request must be handled alone
-//! ([`Reply::Alone`](crate::api::reply::Reply)); the connection soon stops reading then. An idle
+//! ([`Reply::Alone`](klamm_broker::api::reply::Reply)); the connection soon stops reading then. An idle
 //! connection holds no buffer.
 
 use std::collections::VecDeque;
@@ -27,25 +27,25 @@ use smallvec::SmallVec;
 use tokio::time::Sleep;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
-use super::closed::{Closed, invalid_frame, unreadable};
-use super::handover::{HttpConnection, begins_http};
-use super::input::Input;
-use super::limits::Admission;
-use super::measured::{Measured, Stopwatch};
-use super::node_watch::NodeWatch;
-use super::sending;
-use super::shared::Shared;
-use super::stream::Stream;
-use super::succession::Successions;
-use super::turn::Turn;
-use crate::api::dispatch::{Dispatched, dispatch};
-use crate::api::reply::Pending;
-use crate::api::session::Session;
-use crate::api::{Answered, Handled};
-use crate::response_memory::Held;
+use crate::closed::{Closed, invalid_frame, unreadable};
+use crate::handover::{HttpConnection, begins_http};
+use crate::input::Input;
+use crate::limits::Admission;
+use crate::measured::{Measured, Stopwatch};
+use crate::node_watch::NodeWatch;
+use crate::sending;
+use crate::shared::Shared;
+use crate::stream::Stream;
+use crate::succession::Successions;
+use crate::turn::Turn;
 use klamm_base::disk;
 use klamm_base::metrics::Exchange;
 use klamm_base::tasks::ThreadHandle;
+use klamm_broker::api::dispatch::{Dispatched, dispatch};
+use klamm_broker::api::reply::Pending;
+use klamm_broker::api::session::Session;
+use klamm_broker::api::{Answered, Handled};
+use klamm_broker::response_memory::Held;
 use klamm_network::connection::Duplex;
 use klamm_protocol::outbox::Outbox;
 

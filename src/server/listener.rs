@@ -1,7 +1,7 @@
 //! A listener: accepts connections at its addresses within the limits, and spawns a task for each.
 //!
 //! At a limit, a listener for clients stops accepting. The one that other nodes use continues, and
-//! looks for them among the connections that exceed the limit ([`screening`](super::screening)).
+//! looks for them among the connections that exceed the limit ([`screening`](crate::screening)).
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,32 +9,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use futures_util::future::join_all;
 use socket2::{SockRef, Socket};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use super::closed::Closed;
-use super::connection::Connection;
-use super::handover::{HttpConnection, ServeHttp};
-use super::limits::{Admission, Bounds, ConnectionLimits};
-use super::lobby::Entry;
-use super::passage::{Passage, pass};
-use super::screening::{Screened, screen};
-use super::shared::Shared;
-use super::stream::Stream;
-use super::tls;
-use crate::Broker;
-use crate::api::session::{ProvenNode, Session};
-use crate::doctor::causes::access::Closing;
+use crate::closed::Closed;
+use crate::connection::Connection;
+use crate::handover::{HttpConnection, ServeHttp};
+use crate::limits::{Admission, Bounds, ConnectionLimits};
+use crate::lobby::Entry;
+use crate::passage::{Passage, pass};
+use crate::screening::{Screened, screen};
+use crate::shared::Shared;
+use crate::stream::Stream;
+use crate::tls;
 use klamm_base::bind::{BindError, bind, listen};
 use klamm_base::config::def::network::NetworkConfig;
 use klamm_base::config::listeners::Listener as ListenerAddress;
 use klamm_base::metrics::http::Part;
 use klamm_base::metrics::{Ended, ListenerMetrics};
 use klamm_base::system::system;
-use klamm_base::tasks::{blocking, catching, spawn_isolated};
+use klamm_base::tasks::{blocking, catching, join_all, spawn_isolated};
+use klamm_broker::Broker;
+use klamm_broker::api::session::{ProvenNode, Session};
+use klamm_broker::doctor::causes::access::Closing;
 use klamm_network::security::tls::{ServerTls, binding};
 use klamm_protocol::peer::Purpose;
 

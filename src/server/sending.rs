@@ -15,11 +15,11 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::task::yield_now;
 
-use crate::api::session::Session;
-use crate::replication::alarm::Alarm;
 use klamm_base::ids::BrokerId;
 use klamm_base::tasks::blocking;
 use klamm_base::time::Mono;
+use klamm_broker::api::session::Session;
+use klamm_broker::replication::alarm::Alarm;
 use klamm_network::connection::Duplex;
 use klamm_protocol::replication::{Open, ToFollower, ToLeader};
 use klamm_replica::isr_tracker::FollowerIdentity;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
-use super::limits::{Admission, ConnectionLimits};
-use crate::Broker;
+use crate::limits::{Admission, ConnectionLimits};
+use klamm_broker::Broker;
 use klamm_network::quota::Arrival;
 
 /// What the limits say about a connection.

@@ -2,7 +2,7 @@
 //!
 //! Invariants: a new connection needs room below `max.connections`, below `max.connections.per.ip`
 //! for its address, and below the limit on open files after the logs and the other nodes have their
-//! share. Both settings follow the current configuration ([`follow`](super::listener::follow)).
+//! share. Both settings follow the current configuration ([`follow`](crate::listener::follow)).
 
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::api::session::Session;
 use klamm_base::metrics::http::Part;
+use klamm_broker::api::session::Session;
 
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 

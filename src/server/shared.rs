@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::limits::ConnectionLimits;
-use super::lobby::Lobby;
-use super::succession::Successions;
-use crate::Broker;
+use crate::limits::ConnectionLimits;
+use crate::lobby::Lobby;
+use crate::succession::Successions;
+use klamm_broker::Broker;
 
 #[derive(Clone)]
 pub struct Shared {

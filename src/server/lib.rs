@@ -3,6 +3,7 @@
 
 mod closed;
 pub mod connection;
+pub mod following;
 pub mod handover;
 mod input;
 mod inside;

@@ -16,8 +16,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::coop::unconstrained;
 use tokio_util::sync::CancellationToken;
 
-use super::limits::Admission;
-use super::passage::Passage;
+use crate::limits::Admission;
+use crate::passage::Passage;
 
 pub struct Lobby {
     places: Arc<Semaphore>,

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::closed::Closed;
-use super::request_age::RequestAge;
-use super::succession::{Succession, Successions};
-use crate::api::session::Session;
+use crate::closed::Closed;
+use crate::request_age::RequestAge;
+use crate::succession::{Succession, Successions};
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::time::Clock;
+use klamm_broker::api::session::Session;
 use klamm_protocol::header;
 use klamm_protocol::peer::keep_alive_interval;
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tracing::error;
 
-use super::input::Stalled;
-use crate::api::session::Session;
-use crate::doctor::causes::access::Closing;
+use crate::input::Stalled;
+use klamm_broker::api::session::Session;
+use klamm_broker::doctor::causes::access::Closing;
 use klamm_protocol::frame::InvalidFrame;
 
 /// Why a connection ended.
