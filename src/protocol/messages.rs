@@ -30,6 +30,7 @@ pub fn decode_request<R: ApiRequest>(version: i16, mut body: Bytes) -> Result<R,
     R::read(&mut body, version)
 }
 
+#[inline]
 fn check_sizes(key: i16, version: i16, body: &Bytes) -> Result<(), CodecError> {
     // Messages between nodes have no shape. Their reader limits the memory that it reserves.
     if key < peer::FIRST_KEY {

@@ -12,6 +12,7 @@
 
 use std::borrow::Borrow;
 use std::fmt;
+use std::slice;
 use std::sync::Arc;
 
 /// Maximum number of entries in a chunk: large enough for short lists of chunks, small enough to
@@ -34,6 +35,29 @@ pub struct Place {
     shelf: usize,
     chunk: usize,
     after: usize,
+}
+
+/// What is left of a chunk, of its shelf, and of the map. Nested `flat_map`s take much longer to compile.
+pub struct Iter<'a, K, V> {
+    entries: slice::Iter<'a, (K, V)>,
+    chunks: slice::Iter<'a, Chunk<K, V>>,
+    shelves: slice::Iter<'a, Shelf<K, V>>,
+}
+
+impl<'a, K, V> Iterator for Iter<'a, K, V> {
+    type Item = (&'a K, &'a V);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            if let Some((key, value)) = self.entries.next() {
+                return Some((key, value));
+            }
+            match self.chunks.next() {
+                Some(chunk) => self.entries = chunk.iter(),
+                None => self.chunks = self.shelves.next()?.iter(),
+            }
+        }
+    }
 }
 
 impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
@@ -61,34 +85,28 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
     }
 
     /// In key order.
-    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        let chunks = self.shelves.iter().flat_map(|shelf| shelf.iter());
-        chunks
-            .flat_map(|chunk| chunk.iter())
-            .map(|(key, value)| (key, value))
+    pub fn iter(&self) -> Iter<'_, K, V> {
+        self.after(Place::default())
     }
 
     /// The entries after those for which `is_before` holds. It must hold for the lowest keys only.
-    pub fn iter_from<'a, F: Fn(&K) -> bool>(
-        &'a self,
-        is_before: F,
-    ) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V, F> {
+    pub fn iter_from(&self, is_before: impl Fn(&K) -> bool) -> Iter<'_, K, V> {
         self.after(self.seek(is_before))
     }
 
     /// The entries after a place of this map.
-    pub fn after(&self, place: Place) -> impl Iterator<Item = (&K, &V)> + use<'_, K, V> {
-        let Place {
-            shelf,
-            chunk,
-            after,
-        } = place;
-        let shelves = self.shelves[shelf..].iter().enumerate();
-        let chunks = shelves.flat_map(move |(n, it)| &it[if n == 0 { chunk } else { 0 }..]);
-        let entries = chunks
-            .enumerate()
-            .flat_map(move |(n, it)| &it[if n == 0 { after } else { 0 }..]);
-        entries.map(|(key, value)| (key, value))
+    pub fn after(&self, place: Place) -> Iter<'_, K, V> {
+        let mut shelves = self.shelves[place.shelf..].iter();
+        let (mut chunks, mut entries) = (slice::Iter::default(), slice::Iter::default());
+        if let Some(shelf) = shelves.next() {
+            chunks = shelf[place.chunk + 1..].iter();
+            entries = shelf[place.chunk][place.after..].iter();
+        }
+        Iter {
+            entries,
+            chunks,
+            shelves,
+        }
     }
 
     /// The last entry for which `is_before` holds. It must hold for the lowest keys only.

@@ -40,17 +40,26 @@ macro_rules! first_errors {
     ($($response:ident: $($own:ident)? $([$first:ident $(/ $then:ident)*])?;)*) => {
         $(
             impl FirstError for $response {
+                #[inline]
                 fn first_error(&self) -> i16 {
-                    let own = std::iter::empty() $(.chain([first_errors!(@ $own self)]))?;
-                    let parts = std::iter::empty() $(.chain(
-                        self.$first.iter() $(.flat_map(|part| part.$then.iter()))* .map(|part| part.error_code)
-                    ))?;
-                    own.chain(parts).find(|code: &i16| *code != 0).unwrap_or(0)
+                    $(first_errors!(@ $own self);)?
+                    $(first_errors!(@ each self $first $($then)*);)?
+                    0
                 }
             }
         )*
     };
-    (@ own $response:ident) => { $response.error_code };
+    (@ own $part:ident) => {
+        if $part.error_code != 0 {
+            return $part.error_code;
+        }
+    };
+    (@ each $part:ident) => { first_errors!(@ own $part) };
+    (@ each $outer:ident $field:ident $($then:ident)*) => {
+        for part in $outer.$field.iter() {
+            first_errors!(@ each part $($then)*);
+        }
+    };
 }
 
 first_errors! {

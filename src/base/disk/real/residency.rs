@@ -1,6 +1,7 @@
 //! Finds out whether bytes are in the page cache.
 
 use std::io::IoSlice;
+use std::mem::MaybeUninit;
 
 use super::read_ahead::SMALLEST_STEP;
 use crate::disk::page_faults::touch;
@@ -35,16 +36,20 @@ fn request(mapped: &[u8]) {
 /// Whether all pages of a mapped range are in the page cache, by `mincore(2)`: up to 20 µs per MiB.
 pub(super) fn has_pages(mapped: &[u8]) -> bool {
     let page = crate::system::page_size();
-    let mut present = [0; 1024];
+    let mut present = [MaybeUninit::<u8>::uninit(); 1024];
     let mut at = mapped.as_ptr() as usize / page * page;
     let end = mapped.as_ptr() as usize + mapped.len();
     while at < end {
         let len = (end - at).min(present.len() * page);
         // SAFETY: the range is part of a map that `mapped` keeps alive, and there is a byte for each of
         // its pages.
-        let rc = unsafe { libc::mincore(at as *mut _, len, present.as_mut_ptr()) };
-        let pages = &present[..len.div_ceil(page)];
-        if rc != 0 || pages.iter().any(|page| page & 1 == 0) {
+        let rc = unsafe { libc::mincore(at as *mut _, len, present.as_mut_ptr().cast()) };
+        if rc != 0 {
+            return false;
+        }
+        // SAFETY: the kernel has written a byte for each page.
+        let pages = unsafe { present[..len.div_ceil(page)].assume_init_ref() };
+        if pages.iter().any(|page| page & 1 == 0) {
             return false;
         }
         at += len;
