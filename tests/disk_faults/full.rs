@@ -132,7 +132,12 @@ fn partitions_without_disk_space_are_created_later() {
         return;
     };
     let first = tempfile::tempdir().unwrap();
-    let settings = ["num.partitions=4", "offsets.topic.num.partitions=4"];
+    let settings = [
+        "num.partitions=4",
+        "offsets.topic.num.partitions=4",
+        // Or the broker would soon notice the full disk, and put the partitions on the other one.
+        "log.dir.min.free.bytes=0",
+    ];
     let mut broker = Launch::with(&settings)
         .data(first.path())
         .data(disk.data())
