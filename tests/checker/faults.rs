@@ -104,17 +104,12 @@ fn begin_with_a_record(run: &Run, process: usize, key: Key) -> (Transactional, S
     (producer, Step::Send { key, value, offset })
 }
 
+/// On a busy machine, random transactions end before their own records come back.
 #[test]
 fn precommitted_reads() {
-    let crowd = Crowd {
-        producers: 0,
-        transactional: 4,
-        readers: 1,
-        members: 0,
-    };
     finds_with(
-        crowd,
-        |run| run.wait_for_writes(300),
+        NOBODY,
+        |run| read_before_committing(run, &[(10, 0)]),
         Fault::ReadsUncommitted,
         &[Class::PrecommittedRead],
     );
@@ -125,28 +120,30 @@ fn precommitted_reads() {
 fn circular_information() {
     finds_with(
         NOBODY,
-        read_from_each_other,
+        |run| read_before_committing(run, &[(10, 0), (11, 1)]),
         Fault::ReadsUncommitted,
         &[Class::CircularInformation],
     );
 }
 
-/// Two transactions write a record each, and commit when both have read both records.
-fn read_from_each_other(run: &Run) {
+/// Each process writes a record in a transaction. They commit when all have read all records.
+fn read_before_committing(run: &Run, writes: &[(usize, Key)]) {
     let invoked = run.recorder.now();
-    let open = [(10, 0), (11, 1)].map(|(process, key)| {
+    let begin = |&(process, key)| {
         let (producer, sent) = begin_with_a_record(run, process, key);
         (process, producer, sent)
-    });
-    let polled = open.each_ref().map(|(process, ..)| {
-        let (consumer, mut records) = (run.consumer(*process), Vec::new());
+    };
+    let open: Vec<_> = writes.iter().map(begin).collect();
+    let read_all = |&(process, _)| {
+        let (consumer, mut records) = (run.consumer(process), Vec::new());
         assign(&consumer, |_| rdkafka::Offset::Beginning);
         run.wait_until(|| {
             records.extend(poll(&consumer, 2));
-            records.len() == 2
+            records.len() == writes.len()
         });
         Step::Poll(records)
-    });
+    };
+    let polled: Vec<_> = writes.iter().map(read_all).collect();
     for ((process, producer, sent), polled) in open.into_iter().zip(polled) {
         producer.commit_transaction(PATIENCE).unwrap();
         run.recorder
