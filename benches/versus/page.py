@@ -26,7 +26,11 @@ README = (
     ("synced-clients", "records_per_second", "From disk: 8 clients wait for each record"),
     ("far-bulk", "mib_per_second", "Three nodes 20 ms apart: one partition, 50 MiB/s offered"),
     ("consumer-perf-test", "records_per_second", "Kafka's consumer, 1 KiB"),
-    ("perf-test-1024-12", "records_per_second", "Defaults of one node: Kafka's producer, 1 KiB"),
+    (
+        "perf-test-1024-1",
+        "records_per_second",
+        "Defaults of one node: Kafka's producer, 1 KiB, one partition",
+    ),
 )
 # The list in the README. A field names a figure of `REASON_FIGURES`, and a server.
 REASONS = (
