@@ -104,12 +104,17 @@ fn begin_with_a_record(run: &Run, process: usize, key: Key) -> (Transactional, S
     (producer, Step::Send { key, value, offset })
 }
 
-/// On a busy machine, random transactions end before their own records come back.
 #[test]
 fn precommitted_reads() {
+    let crowd = Crowd {
+        producers: 0,
+        transactional: 4,
+        readers: 1,
+        members: 0,
+    };
     finds_with(
-        NOBODY,
-        |run| read_before_committing(run, &[(10, 0)]),
+        crowd,
+        |run| run.wait_for_writes(300),
         Fault::ReadsUncommitted,
         &[Class::PrecommittedRead],
     );
@@ -120,30 +125,28 @@ fn precommitted_reads() {
 fn circular_information() {
     finds_with(
         NOBODY,
-        |run| read_before_committing(run, &[(10, 0), (11, 1)]),
+        read_from_each_other,
         Fault::ReadsUncommitted,
         &[Class::CircularInformation],
     );
 }
 
-/// Each process writes a record in a transaction. They commit when all have read all records.
-fn read_before_committing(run: &Run, writes: &[(usize, Key)]) {
+/// Two transactions write a record each, and commit when both have read both records.
+fn read_from_each_other(run: &Run) {
     let invoked = run.recorder.now();
-    let begin = |&(process, key)| {
+    let open = [(10, 0), (11, 1)].map(|(process, key)| {
         let (producer, sent) = begin_with_a_record(run, process, key);
         (process, producer, sent)
-    };
-    let open: Vec<_> = writes.iter().map(begin).collect();
-    let read_all = |&(process, _)| {
-        let (consumer, mut records) = (run.consumer(process), Vec::new());
+    });
+    let polled = open.each_ref().map(|(process, ..)| {
+        let (consumer, mut records) = (run.consumer(*process), Vec::new());
         assign(&consumer, |_| rdkafka::Offset::Beginning);
         run.wait_until(|| {
             records.extend(poll(&consumer, 2));
-            records.len() == writes.len()
+            records.len() == 2
         });
         Step::Poll(records)
-    };
-    let polled: Vec<_> = writes.iter().map(read_all).collect();
+    });
     for ((process, producer, sent), polled) in open.into_iter().zip(polled) {
         producer.commit_transaction(PATIENCE).unwrap();
         run.recorder
