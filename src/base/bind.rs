@@ -11,8 +11,6 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpListener;
 use tracing::warn;
 
-use crate::cold::ColdSort;
-
 /// This name always means both loopback addresses (RFC 6761), whatever `/etc/hosts` says.
 pub const LOCALHOST: &str = "localhost";
 
@@ -33,7 +31,7 @@ pub fn addresses(host: &str) -> io::Result<Vec<IpAddr>> {
         return Ok(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
     }
     let mut found: Vec<IpAddr> = (host, 0).to_socket_addrs()?.map(|at| at.ip()).collect();
-    found.cold_sort_by_key(IpAddr::is_ipv6);
+    found.sort_by_key(IpAddr::is_ipv6);
     found.dedup();
     Ok(found)
 }

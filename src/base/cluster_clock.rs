@@ -14,7 +14,6 @@ use parking_lot::Mutex;
 use super::deliberate_bug::{Bug, has_bug};
 use super::ids::{BrokerId, TimestampMs};
 use super::time::{Clock, Mono};
-use crate::cold::{ColdCollect, ColdSort};
 
 /// Clocks agree if they differ by at most this.
 const TOLERANCE_MS: u64 = 60_000;
@@ -107,7 +106,7 @@ impl ClusterClock {
     pub fn compare_with(&self, nodes: impl Iterator<Item = BrokerId>) {
         let mut others = self.shared.others.lock();
         let known = nodes.map(|id| (id, others.get(&id).copied().flatten()));
-        *others = known.cold_collect();
+        *others = known.collect();
         drop(others);
         self.correct();
     }
@@ -159,7 +158,7 @@ impl ClusterClock {
         let (own, others) = self.times();
         let known = others.iter().filter_map(|(_, time)| *time);
         let mut times: Vec<_> = known.chain([own]).collect();
-        times.cold_sort();
+        times.sort();
         (own, times)
     }
 
@@ -195,7 +194,7 @@ fn judge(own: TimestampMs, others: &[(BrokerId, Option<TimestampMs>)]) -> Verdic
         }
     }
     let nodes = others.len() + 1;
-    agreeing.cold_sort();
+    agreeing.sort();
     match agreeing.iter().rev().nth(nodes / 2) {
         Some(reached) => Verdict::Agrees(own.min(*reached)),
         None if differing.is_empty() => Verdict::Unknown(unknown),

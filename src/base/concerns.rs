@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-use crate::cold::ColdCollect;
-
 /// Most concerns of one kind. A failed disk may have thousands of partitions.
 const MAX_PER_KIND: usize = 100;
 
@@ -43,7 +41,7 @@ impl Concerns {
 
     /// Replaces all concerns of a kind.
     pub fn replace(&self, kind: &'static str, all: impl IntoIterator<Item = (String, Concern)>) {
-        let subjects = all.into_iter().take(MAX_PER_KIND).cold_collect();
+        let subjects = all.into_iter().take(MAX_PER_KIND).collect();
         self.0.lock().insert(kind, subjects);
     }
 

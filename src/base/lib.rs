@@ -8,7 +8,6 @@ pub mod audit;
 pub mod base64;
 pub mod bind;
 pub mod cluster_clock;
-pub mod cold;
 pub mod concerns;
 pub mod config;
 pub mod coordinator_topics;

@@ -1,7 +1,5 @@
 //! Suggestions for mistyped names.
 
-use crate::cold::ColdSort;
-
 /// The candidate that is most similar to `name`, if it is similar enough. A request may have thousands
 /// of unknown keys, so the exact distance is computed only for the few candidates with the most bytes
 /// in common.
@@ -28,7 +26,7 @@ pub fn nearest<'a>(name: &str, candidates: impl Iterator<Item = &'a str>) -> Opt
         .map(|it| (common(it), it))
         .filter(|(common, _)| *common >= NEAR_ENOUGH)
         .collect();
-    near.cold_sort_by(|a, b| a.0.total_cmp(&b.0));
+    near.sort_by(|a, b| a.0.total_cmp(&b.0));
     near.into_iter()
         .rev()
         .take(COMPARED)

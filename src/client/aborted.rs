@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{Offset, ProducerId};
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::Batch;
@@ -25,7 +24,7 @@ pub struct AbortedTransactions {
 impl AbortedTransactions {
     pub fn new(transactions: impl IntoIterator<Item = (Offset, ProducerId)>) -> Self {
         let mut pending: Vec<_> = transactions.into_iter().collect();
-        pending.cold_sort_by(|a, b| b.cmp(a));
+        pending.sort_by(|a, b| b.cmp(a));
         Self {
             pending,
             open: BTreeSet::new(),

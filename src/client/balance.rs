@@ -14,7 +14,6 @@ use super::cluster::{Client, topic_name};
 use super::log_dirs::{Dir, dirs_of};
 use super::reassignments::Reassignment;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::tasks::join_all;
@@ -117,7 +116,7 @@ impl Client {
         let request = BalanceRequest::of(Action::Describe);
         let state = timeout(PATIENCE, self.try_balance(&request)).await;
         let nodes = state.into_iter().flatten().flat_map(|state| state.nodes);
-        nodes.filter(test).map(|it| it.id).cold_collect()
+        nodes.filter(test).map(|it| it.id).collect()
     }
 
     /// The bytes that the new replicas of these reassignments have. Nodes that do not answer count as 0.

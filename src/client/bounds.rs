@@ -11,7 +11,6 @@ use crate::cluster::Topics;
 use crate::leaders::FAILOVER;
 use crate::offsets::{IsolationLevel, OffsetSpec, all_found};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, Offset, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
 
@@ -48,7 +47,7 @@ pub async fn bounds(
             },
         ))
     });
-    Ok(both.cold_collect())
+    Ok(both.collect())
 }
 
 /// The offsets of a topic's partitions, once every record that their leaders have now is replicated
@@ -146,7 +145,7 @@ async fn available_bounds(
         let latest = latest.get(&partition)?.as_ref().ok()?.offset.max(earliest);
         Some((partition, Bounds { earliest, latest }))
     });
-    Ok(both.cold_collect())
+    Ok(both.collect())
 }
 
 /// The first offset of each partition at or after a time; −1 if there is none.

@@ -19,7 +19,6 @@ use super::created::CreatedTopics;
 use super::metadata::{ClusterMetadata, Topic};
 use super::retry::Retry;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::BrokerId;
 use klamm_network::connection::Address;
 use klamm_network::connection::Connection;
@@ -226,7 +225,7 @@ impl Client {
                 let known = state.brokers.values();
                 let known = known.filter(|address| !self.bootstrap.contains(address));
                 let mut all: Vec<Address> = self.bootstrap.iter().chain(known).cloned().collect();
-                all.cold_sort_by_key(|at| {
+                all.sort_by_key(|at| {
                     state.silent.contains(at) || state.connections.contains_key(at)
                 });
                 all

@@ -18,7 +18,6 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::cluster::Client;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_network::connection::ClientError;
 
@@ -263,7 +262,7 @@ impl Client {
             };
             (name, entries)
         };
-        Ok(response.results.into_iter().map(entries).cold_collect())
+        Ok(response.results.into_iter().map(entries).collect())
     }
 
     /// Returns one key of each topic that the broker describes.
@@ -285,11 +284,7 @@ impl Client {
             let entry = result.configs.into_iter().next()?;
             Some((result.resource_name.to_string(), ConfigEntry::new(entry)))
         };
-        Ok(response
-            .results
-            .into_iter()
-            .filter_map(entry)
-            .cold_collect())
+        Ok(response.results.into_iter().filter_map(entry).collect())
     }
 
     /// Changes some keys of a resource. The other keys stay the same.

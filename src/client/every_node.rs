@@ -9,7 +9,6 @@ use tokio::time::timeout;
 use crate::Client;
 use crate::status::facts::waiting_nodes;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::{Address, ClientError, Connection};
@@ -57,7 +56,7 @@ impl Gaps {
                 .values()
                 .flatten()
                 .copied()
-                .cold_collect::<BTreeSet<_>>(),
+                .collect::<BTreeSet<_>>(),
         )
     }
 

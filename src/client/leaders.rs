@@ -10,7 +10,6 @@ use tokio::time::{sleep, timeout};
 
 use super::cluster::{Client, Topics};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::tasks::join_all;
 use klamm_network::connection::ClientError;
@@ -58,7 +57,7 @@ impl Client {
             .iter()
             .map(|(partition, _)| &*partition.topic)
             .collect();
-        names.cold_sort();
+        names.sort();
         names.dedup();
         let metadata = self.metadata(Topics::Named(&names), false).await?;
         let (mut led, mut lost) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());

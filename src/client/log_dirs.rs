@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use super::cluster::Client;
 use super::problem::Problem;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::supplement::{DescribeLogDirsResponse, FullDisk};
@@ -96,7 +95,7 @@ fn dirs(broker: BrokerId, answer: DescribeLogDirsResponse) -> Vec<Dir> {
                 })
             });
             let mut partitions: Vec<Replica> = replicas.collect();
-            partitions.cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+            partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
             Dir {
                 broker,
                 total_bytes: known(result.total_bytes),

@@ -9,7 +9,6 @@ use kafka_protocol::messages::metadata_response::{
 };
 
 use klamm_base::ErrorCode;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER, TopicId};
 use klamm_base::metadata::is_under_replicated;
 use klamm_network::connection::Address;
@@ -82,13 +81,13 @@ impl ClusterMetadata {
                 .brokers
                 .iter()
                 .map(|b| (b.node_id.0, broker(b)))
-                .cold_collect(),
+                .collect(),
             topics: response
                 .topics
                 .into_iter()
                 .map(Topic::new)
                 .map(|topic| (topic.name.clone(), topic))
-                .cold_collect(),
+                .collect(),
         }
     }
 }
@@ -103,7 +102,7 @@ impl Topic {
 
     fn new(topic: MetadataResponseTopic) -> Self {
         let mut partitions: Vec<_> = topic.partitions.into_iter().map(Partition::new).collect();
-        partitions.cold_sort_by_key(|partition| partition.partition);
+        partitions.sort_by_key(|partition| partition.partition);
         Self {
             name: topic
                 .name

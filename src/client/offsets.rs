@@ -16,7 +16,6 @@ use super::cluster::{Client, topic_name};
 use super::leaders::PerPartition;
 use super::metadata::Topic;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_network::connection::Connection;
@@ -135,7 +134,7 @@ async fn ask_for_log_ends(
     };
     let Ok(version) = connection.version_of::<OffsetForLeaderEpochRequest>() else {
         let unknown = |(partition, ())| (partition, Ok(found(-1)));
-        return Ok(wanted.into_iter().map(unknown).cold_collect());
+        return Ok(wanted.into_iter().map(unknown).collect());
     };
     let rows = wanted.iter().map(|(partition, ())| {
         let known = topic.partitions.get(partition.partition as usize);
@@ -158,7 +157,7 @@ async fn ask_for_log_ends(
         let answer = row.error_code.err().map_or(Ok(found(row.end_offset)), Err);
         (TopicPartition::new(&*topic.name, row.partition), answer)
     });
-    Ok(answers.cold_collect())
+    Ok(answers.collect())
 }
 
 async fn ask(
@@ -219,5 +218,5 @@ pub fn all_found(
             code,
         )),
     };
-    answers.into_iter().map(each).cold_try_collect()
+    answers.into_iter().map(each).collect()
 }

@@ -14,7 +14,6 @@ use tokio::time::timeout;
 
 use super::cluster::{Client, Topics, topic_name};
 use super::metadata::{ClusterMetadata, Topic};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_network::connection::ClientError;
 
@@ -104,7 +103,7 @@ impl Client {
                 (partition, reassignment)
             })
         });
-        Ok(partitions.cold_collect())
+        Ok(partitions.collect())
     }
 
     /// Fills in the replicas that reassignments add and remove, so that they do not make a partition

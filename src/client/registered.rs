@@ -7,7 +7,6 @@ use kafka_protocol::messages::DescribeClusterRequest;
 
 use super::cluster::{Client, Topics};
 use super::metadata::Broker;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{Roles, Voting};
 use klamm_network::connection::Address;
@@ -78,7 +77,7 @@ impl Client {
         let Some(version) = version.ok().filter(|version| *version >= FENCED) else {
             let brokers = self.metadata(Topics::None, false).await?.brokers;
             let active = |(id, broker)| (id, Registered::new(broker, false, &[]));
-            return Ok(brokers.into_iter().map(active).cold_collect());
+            return Ok(brokers.into_iter().map(active).collect());
         };
         let request = DescribeClusterRequest::default()
             .with_endpoint_type(1)
@@ -104,6 +103,6 @@ impl Client {
                 Registered::new(broker, b.is_fenced, codes.map_or(&[][..], |it| &it[..])),
             )
         });
-        Ok(brokers.cold_collect())
+        Ok(brokers.collect())
     }
 }

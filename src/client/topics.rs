@@ -24,7 +24,6 @@ use crate::offsets::IsolationLevel;
 use crate::problem::outcome;
 use klamm_base::ErrorCode;
 use klamm_base::audit::topic::{AUDIT, UNCHANGEABLE, is_audit_log};
-use klamm_base::cold::ColdCollect;
 use klamm_base::coordinator_topics;
 use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_base::own_topics::{self, Loss};
@@ -248,7 +247,7 @@ impl Client {
         let partitions = Vec::from_iter(before.iter().map(|(partition, _)| partition.clone()));
         let logs = bounds(self, &partitions, IsolationLevel::ReadUncommitted).await?;
         let compacted = self
-            .compacted_among(partitions.iter().map(|it| &*it.topic).cold_collect())
+            .compacted_among(partitions.iter().map(|it| &*it.topic).collect())
             .await;
         let has_audit_log =
             partitions.iter().any(|it| &*it.topic == AUDIT) && self.has_audit_log().await;
@@ -276,9 +275,7 @@ impl Client {
         let refused = answers
             .iter()
             .filter(|(_, answer)| **answer == Err(ErrorCode::PolicyViolation));
-        let names = refused
-            .map(|(partition, _)| &*partition.topic)
-            .cold_collect();
+        let names = refused.map(|(partition, _)| &*partition.topic).collect();
         let compacted = self.compacted_among(names).await;
         let explained = |(partition, answer): (TopicPartition, Result<Offset, ErrorCode>)| {
             let result = answer.map_err(|code| {
@@ -291,7 +288,7 @@ impl Client {
             });
             (partition, result)
         };
-        answers.into_iter().map(explained).cold_collect()
+        answers.into_iter().map(explained).collect()
     }
 
     /// The checks that come before any record is deleted.
@@ -317,7 +314,7 @@ impl Client {
         let policies = self.describe_key("cleanup.policy", names.into_iter()).await;
         let mut policies = policies.unwrap_or_default();
         policies.retain(|_, entry| entry.value.as_deref() == Some("compact"));
-        policies.into_keys().cold_collect()
+        policies.into_keys().collect()
     }
 
     /// The value of `schema.registry.topic`. It is the default for Kafka, and for a user who sees neither the

@@ -23,7 +23,6 @@ use kafka_protocol::protocol::StrBytes;
 use super::cluster::{Client, topic_name};
 use super::coordinator::Coordinated;
 use super::leaders::PerPartition;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs, TopicPartition};
 use klamm_base::tasks::try_join_all;
 use klamm_network::connection::ClientError;
@@ -143,7 +142,7 @@ impl Client {
             Ok(listed)
         });
         let mut listed: Vec<_> = try_join_all(lists).await?.into_iter().flatten().collect();
-        listed.cold_sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+        listed.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
         listed.dedup_by(|a, b| a.transactional_id == b.transactional_id);
         Ok(listed)
     }

@@ -6,7 +6,6 @@ use kafka_protocol::error::ParseResponseErrorCode;
 
 use super::cluster::Client;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Voting;
 use klamm_base::metadata::features::KLAMM_VERSION;
@@ -19,7 +18,7 @@ impl Client {
     pub async fn voters(&self) -> Result<BTreeSet<BrokerId>, ClientError> {
         let described = self.retrying(|| self.describe_quorum()).await?;
         let voters = described.into_iter().flat_map(|it| it.current_voters);
-        Ok(voters.map(|voter| voter.replica_id.0).cold_collect())
+        Ok(voters.map(|voter| voter.replica_id.0).collect())
     }
 
     /// Stores the decision whether a node votes. The cluster then changes its voters by itself. It is

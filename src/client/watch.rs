@@ -11,7 +11,6 @@ use tokio::time::sleep;
 
 use super::cluster::{Client, Topics};
 use super::name::NameOrPattern;
-use klamm_base::cold::ColdCollect;
 use klamm_base::own_topics;
 use klamm_network::connection::ClientError;
 
@@ -99,7 +98,7 @@ impl Client {
             .filter(|topic| !topic.partitions.is_empty() && is_chosen(&topic.name, topic.internal));
         Ok(existing
             .map(|topic| (topic.name, topic.partitions.len() as i32))
-            .cold_collect())
+            .collect())
     }
 }
 

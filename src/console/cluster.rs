@@ -10,7 +10,6 @@ use tokio::time::timeout;
 use crate::command_login::CommandLogin;
 use crate::state::{Console, compute};
 use crate::topics::is_own;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::access::AclOperation;
 use klamm_base::tasks::join_all;
@@ -82,7 +81,7 @@ pub async fn status(console: Arc<Console>, request: Request) -> Result<Response,
         response::json(&json!({
             "status": judge(&facts),
             "disks": disks,
-            "sizes": sizes.cold_collect::<serde_json::Map<_, _>>(),
+            "sizes": sizes.collect::<serde_json::Map<_, _>>(),
             "counts": of_users,
             "internal": internal,
         }))

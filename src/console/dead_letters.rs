@@ -18,7 +18,6 @@ use tokio::runtime::Handle;
 use crate::rights::{check_group, check_topic};
 use crate::state::required;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::access::AclOperation::{Describe, DescribeConfigs, Read, Write};
 use klamm_base::metadata::access::AclResourceType::Topic;
@@ -150,7 +149,7 @@ async fn work_for_a_while(run: &mut Redrive, wish: Wish) -> Value {
         "summary": run.summary(),
         "reasons": reasons.take(),
         "open": open,
-        "cursor": cursor.cold_collect::<BTreeMap<_, _>>(),
+        "cursor": cursor.collect::<BTreeMap<_, _>>(),
         "error": error,
     })
 }

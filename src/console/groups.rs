@@ -10,7 +10,6 @@ use tokio::time::timeout;
 
 use crate::state::{Console, required};
 use crate::topics::partitions_of;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::TopicPartition;
 use klamm_base::lag::Age;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
@@ -90,7 +89,7 @@ pub async fn describe(console: Arc<Console>, request: Request) -> Result<Respons
         .rows
         .iter()
         .map(|row| row.topic.clone())
-        .cold_collect::<BTreeSet<_>>();
+        .collect::<BTreeSet<_>>();
     group
         .add_unread_partitions(caller.client(), &topics)
         .await?;
@@ -184,11 +183,7 @@ impl Group {
         }
         let names = Vec::from_iter(topics.iter().map(String::as_str));
         let metadata = client.metadata(Topics::Named(&names), false).await?;
-        let listed = self
-            .rows
-            .iter()
-            .map(partition_of)
-            .cold_collect::<BTreeSet<_>>();
+        let listed = self.rows.iter().map(partition_of).collect::<BTreeSet<_>>();
         let all = metadata.topics.values().flat_map(partitions_of);
         let others = Vec::from_iter(all.filter(|it| !listed.contains(it)));
         if others.is_empty() {
@@ -204,7 +199,7 @@ impl Group {
             ..Progress::default()
         }));
         self.rows
-            .cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+            .sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         Ok(())
     }
 
@@ -234,7 +229,7 @@ impl Group {
             "topics": topics,
             "offline": offline,
             "oldest_unread": ShownAge::of(ages.values().copied().fold(Age::NoRecord, Age::oldest)),
-            "ages": ages.iter().map(|(topic, age)| (topic, ShownAge::of(*age))).cold_collect::<BTreeMap<_, _>>(),
+            "ages": ages.iter().map(|(topic, age)| (topic, ShownAge::of(*age))).collect::<BTreeMap<_, _>>(),
             "stuck_ms": stuck,
             "at": console.now(),
         })

@@ -9,7 +9,6 @@ use serde_json::json;
 use crate::groups::{Group, partition_of};
 use crate::rights::check_topic;
 use crate::state::{Console, required};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_client::bounds::{Bounds, offsets_at};
@@ -56,7 +55,7 @@ pub async fn preview(_: Arc<Console>, mut request: Request) -> Result<Response, 
     let client = request.caller.client();
     let mut group = Group::describe(client, &name).await?;
     if wish.partition.is_some() {
-        let topics = wish.topic.iter().cloned().cold_collect();
+        let topics = wish.topic.iter().cloned().collect();
         group.add_unread_partitions(client, &topics).await?;
     }
     let is_share = group.description.is_share();

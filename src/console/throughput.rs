@@ -10,7 +10,6 @@ use serde_json::json;
 
 use crate::state::Console;
 use crate::topics::{is_own, partitions_of};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_client::Client;
 use klamm_client::bounds::known_bounds;
@@ -51,7 +50,7 @@ pub async fn get(console: Arc<Console>, request: Request) -> Result<Response, Er
     let filled = bounds.filter(|(_, it)| it.latest > it.earliest);
     let mut ends = filled
         .map(|(partition, it)| (partition, it.latest))
-        .cold_collect();
+        .collect();
 
     let start = console.now() - span;
     let mut before = count_since(client, &mut ends, start).await?;

@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use crate::settings::plain;
 use crate::state::{Console, compute};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::own_topics;
@@ -215,7 +214,7 @@ impl Contents {
         let dirs = dirs.iter().flatten().flatten();
         Ok(Self {
             bounds: bounds?,
-            bytes: dirs.flat_map(Dir::replicas).cold_collect(),
+            bytes: dirs.flat_map(Dir::replicas).collect(),
         })
     }
 }

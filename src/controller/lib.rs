@@ -49,7 +49,6 @@ use brokers::heartbeat_manager::BrokerHeartbeatManager;
 use cluster::own_level::higher_level;
 use cluster::voters::VoterNews;
 use events::Circumstances;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
 use klamm_base::events::{Actor, Events};
@@ -137,7 +136,7 @@ impl Controller {
                 .values()
                 .filter(|b| !b.fenced)
                 .map(|b| b.id)
-                .cold_collect(),
+                .collect(),
             failures: Failures::default(),
             comparisons: Comparisons::default(),
             fitness: Fitness::default(),
@@ -406,5 +405,5 @@ fn overrides(configs: &ConfigMap) -> Overrides {
     configs
         .iter()
         .map(|(key, value)| (key.to_string(), value.to_string()))
-        .cold_collect()
+        .collect()
 }

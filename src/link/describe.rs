@@ -9,7 +9,6 @@ use tokio::time::timeout;
 
 use crate::copy::{CopyReport, Question};
 use crate::{Links, Running, source};
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, TopicId};
 use klamm_base::metadata::links::{Link, Login, MirrorTopic};
 use klamm_base::metadata::{MetadataImage, TopicImage};
@@ -106,7 +105,7 @@ impl Links {
             }
         }
         for topic in links.iter_mut().flat_map(|link| &mut link.topics) {
-            topic.partitions.cold_sort_by_key(|it| it.partition);
+            topic.partitions.sort_by_key(|it| it.partition);
         }
         links
     }
@@ -223,7 +222,7 @@ fn outline(image: &MetadataImage, name: &str, link: &Link) -> DescribedLink {
             ..named(topic)
         });
     let mut topics: Vec<DescribedMirror> = topics.collect();
-    topics.cold_sort_by(|a, b| a.name.cmp(&b.name));
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
     DescribedLink {
         name: name.to_owned(),
         link: Link {

@@ -20,7 +20,6 @@ use crate::copy::{Ends, Question, Writer};
 use crate::source::{self, SourceError};
 use crate::{Links, Running};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, Offset, TopicId};
 use klamm_base::metadata::links::MirrorState;
 use klamm_base::tasks::join_all;
@@ -250,7 +249,7 @@ impl Forwarder {
             .filter(|it| !self.topics.contains_key(&it.topic_id()));
         let unknown: BTreeMap<TopicId, &str> = unknown
             .map(|it| (it.topic_id(), &*it.name().topic))
-            .cold_collect();
+            .collect();
         if unknown.is_empty() {
             return Ok(());
         }

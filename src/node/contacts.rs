@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_network::connection::Address;
 
@@ -35,8 +34,8 @@ impl Contacts {
     /// Where to look in search number `turn`: at the near nodes, and in turn at all other addresses.
     /// Every node may have moved, and other nodes may vote now.
     pub fn to_search<'a>(&'a self, places: &'a [Address], turn: usize) -> BTreeSet<&'a Address> {
-        let mut chosen: BTreeSet<&Address> = self.near().map(|(_, address)| address).cold_collect();
-        let all: BTreeSet<&Address> = self.known.values().chain(places).cold_collect();
+        let mut chosen: BTreeSet<&Address> = self.near().map(|(_, address)| address).collect();
+        let all: BTreeSet<&Address> = self.known.values().chain(places).collect();
         let others: Vec<&Address> = all.difference(&chosen).copied().collect();
         let count = match self.is_eager() {
             true => FEW * 2,

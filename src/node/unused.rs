@@ -7,7 +7,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{METADATA_DIR, StartError};
-use klamm_base::cold::ColdSort;
 use klamm_base::disk::Disk;
 use klamm_storage::checkpoint::meta_properties;
 
@@ -49,7 +48,7 @@ impl Existing {
         let mut names: Vec<String> = entries
             .filter(|name| position(name).is_some() || !self.0.contains(&dir.join(name)))
             .collect();
-        names.cold_sort_by_key(|name| position(name));
+        names.sort_by_key(|name| position(name));
         let aside = dir.join(aside);
         disk.create_durable_dir(&aside)?;
         for name in names {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, ProducerId};
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_storage::transaction_index::AbortedTxn;
@@ -13,7 +12,7 @@ pub struct Aborted(BTreeMap<(ProducerId, Offset), Offset>);
 impl Aborted {
     pub fn new(transactions: &[AbortedTxn]) -> Self {
         let entry = |it: &AbortedTxn| ((it.producer_id, it.first_offset), it.last_offset);
-        Self(transactions.iter().map(entry).cold_collect())
+        Self(transactions.iter().map(entry).collect())
     }
 
     pub fn is_deliverable(&self, batch: &BatchHeader) -> bool {

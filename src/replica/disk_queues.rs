@@ -9,7 +9,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use klamm_base::cold::ColdCollect;
 use klamm_base::tasks::blocking;
 use klamm_base::tasks::workers::processors;
 
@@ -36,7 +35,7 @@ pub struct DiskQueue(Arc<Semaphore>);
 impl DiskQueues {
     /// `disks` has a [`Partition::disk`](crate::partition::Partition::disk) for each partition of the work.
     pub fn of(&self, work: DiskWork, disks: impl IntoIterator<Item = u64>) -> DiskQueue {
-        let key = (work, disks.cold_collect());
+        let key = (work, disks.into_iter().collect());
         let mut queues = self.0.lock();
         if queues.len() >= KEPT_QUEUES {
             queues.retain(|_, queue| Arc::strong_count(queue) > 1);

@@ -18,7 +18,6 @@ use super::segment::Segment;
 use super::transaction_index::AbortedTxn;
 use super::transaction_ledger::Ledger;
 use super::transaction_marker::marker_of;
-use klamm_base::cold::ColdSort;
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::Offset;
@@ -218,7 +217,7 @@ impl Correction {
         let (mut all, _) = index.readable(disk)?;
         all.retain(|txn| !self.offsets.contains(&txn.last_offset));
         all.extend(&self.entries);
-        all.cold_sort_by_key(|txn| txn.last_offset);
+        all.sort_by_key(|txn| txn.last_offset);
         index.replace(disk, &all)?;
         tracing::warn!(path = %index.path().display(), "corrected a transaction index that differed from the records");
         Ok(())

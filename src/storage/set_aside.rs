@@ -20,7 +20,6 @@ use serde::{Deserialize, Serialize};
 
 use super::file_error::FileError;
 use super::names::{FileKind, FileState, SET_ASIDE, SegmentFile, log_dir_name};
-use klamm_base::cold::ColdSort;
 use klamm_base::disk::{Disk, OpenMode, Space};
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_base::tasks::DiskMutex;
@@ -247,7 +246,7 @@ impl SetAside {
 
 /// Sorts the least valuable records first, and returns how many of them have to go.
 fn removable(all: &mut [SetAsideRecords], space: Option<Space>, now: TimestampMs) -> usize {
-    all.cold_sort_by_key(|records| {
+    all.sort_by_key(|records| {
         (
             records.expires > now,
             records.were_committed(),

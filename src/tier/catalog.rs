@@ -7,7 +7,6 @@ use uuid::Uuid;
 use crate::format::names::{SnapshotKind, SnapshotName, UNFINISHED};
 use crate::store::Listed;
 use crate::upload::HOLD_MS;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::MetadataImage;
 
@@ -45,7 +44,7 @@ impl Catalog {
         let names = listed.iter().filter_map(|it| SnapshotName::parse(&it.name));
         let (holds, mut names): (Vec<_>, Vec<_>) =
             names.partition(|it| it.kind == SnapshotKind::Hold);
-        names.cold_sort();
+        names.sort();
         let unfinished = listed
             .iter()
             .filter_map(|it| it.name.strip_suffix(UNFINISHED));
@@ -71,7 +70,7 @@ impl Catalog {
 
     pub fn add(&mut self, name: SnapshotName) {
         self.names.push(name);
-        self.names.cold_sort();
+        self.names.sort();
     }
 
     /// The newest snapshot, if another cluster has written it after this one was restored, or has lost the bucket.

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::{Settings, TopicConfig};
 use klamm_base::coordinator_topics::is_never_uploaded;
 use klamm_base::metadata::{MetadataImage, PartitionRegistration, ResourceType, TopicImage};
@@ -65,7 +64,7 @@ pub fn forgotten_topics(snapshot: &MetadataImage, now: &MetadataImage) -> Vec<St
 pub fn config_of(settings: &Settings, image: &MetadataImage, topic: &str) -> TopicConfig {
     let own = image.configs().get(ResourceType::Topic, topic).iter();
     let own = own.map(|(key, value)| (key.to_string(), value.to_string()));
-    let mut config = TopicConfig::resolve(settings, &own.cold_collect());
+    let mut config = TopicConfig::resolve(settings, &own.collect());
     config.has_remote_storage &= !is_never_uploaded(topic);
     config
 }

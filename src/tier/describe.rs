@@ -8,7 +8,6 @@ use tokio::time::timeout;
 
 use crate::Tier;
 use crate::owner::Standing;
-use klamm_base::cold::ColdSort;
 use klamm_base::coordinator_topics::is_never_uploaded;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
@@ -45,7 +44,7 @@ impl Tier {
             for (node_id, answer) in join_all(answers).await {
                 merge(&mut all, node_id, answer);
             }
-            all.nodes.cold_sort_by_key(|node| node.node_id);
+            all.nodes.sort_by_key(|node| node.node_id);
             all.topics = sums(all.topics);
             if all.partitions as usize != image.topics().partition_count() {
                 self.doubt(&mut all);

@@ -6,7 +6,6 @@ use crate::fetch::Tree;
 use crate::format::manifest::Entry;
 use crate::format::names::{Kind, Object};
 use crate::store::Listed;
-use klamm_base::cold::ColdCollect;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::metadata::uploads::{UploadName, Uploads};
@@ -23,7 +22,7 @@ impl Listing {
         let objects = listed
             .iter()
             .filter_map(|it| Some((Object::parse(&it.name)?, it.bytes)));
-        Self(objects.cold_collect())
+        Self(objects.collect())
     }
 
     pub fn objects(&self) -> impl Iterator<Item = Object> {

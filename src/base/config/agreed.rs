@@ -12,7 +12,6 @@ use super::def::{BROKER, TOPIC};
 use super::key::{Key, Synonym};
 use super::protection;
 use super::settings::{Agreed, Overrides, Settings, Source, scaled};
-use crate::cold::ColdCollect;
 use crate::deliberate_bug::{Bug, has_bug};
 use crate::ids::BrokerId;
 
@@ -223,7 +222,7 @@ impl Settings {
             let fixed = self.fixed(declared(name))?;
             Some((name.to_owned(), fixed.value.clone()))
         };
-        names.filter_map(set).cold_collect()
+        names.filter_map(set).collect()
     }
 
     /// These settings with the values of the cluster, and the keys for which node `id` has others.
@@ -286,7 +285,7 @@ impl Settings {
     fn dynamic_defaults(&self) -> Overrides {
         let all = self.dynamic_default.iter();
         all.map(|(name, value)| ((*name).to_owned(), value.clone()))
-            .cold_collect()
+            .collect()
     }
 
     /// Whether the startup configuration of every node sets this key.
@@ -303,7 +302,7 @@ pub fn agreed_overrides(nodes: &[NodeValues], dynamic_default: &Overrides) -> Ov
         let value = family.rule().combine(&candidates)?.value;
         Some((family.name().to_owned(), value))
     });
-    agreed.cold_collect()
+    agreed.collect()
 }
 
 /// The values of a node that is gone, without those that all present nodes have set themselves.

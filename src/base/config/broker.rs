@@ -25,7 +25,6 @@ use super::key::Key;
 use super::listener_security::ListenerSecurity;
 use super::listeners::{self, AdvertisedListener, Listener};
 use super::settings::Settings;
-use crate::cold::ColdCollect;
 
 /// The whole configuration of one broker, by area. It is cheap to create, and replaced whenever a
 /// dynamic value changes.
@@ -99,7 +98,7 @@ impl BrokerConfig {
                 let security = ListenerSecurity::of(settings, &name, protocol);
                 (name, security)
             })
-            .cold_collect();
+            .collect();
         let session = BROKER.find("broker.session.timeout.ms");
         let is_session_chosen = session.is_some_and(|key| settings.fixed(key).is_some());
         let replication = &mut config.replication;
@@ -329,7 +328,7 @@ impl NetworkConfig {
         let listeners = self.listeners().into_iter();
         listeners
             .filter_map(|Listener { name, .. }| Some((name.clone(), known.remove(&name)?)))
-            .cold_collect()
+            .collect()
     }
 
     /// Addresses for clients, in the order of [`listeners`](Self::listeners).

@@ -14,7 +14,6 @@ use super::listener_keys;
 use super::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use super::resource::Resource;
 use super::settings::{Overrides, Settings, Source};
-use crate::cold::ColdSort;
 
 /// Whether a broker lists this key only while it is set. Kafka has no default for its throttles, and
 /// tools such as Cruise Control wait until a deleted one has no value.
@@ -241,7 +240,7 @@ fn in_layers(settings: &Settings, names: &[&'static str]) -> impl Iterator<Item 
             })
         })
         .collect();
-    values.cold_sort_by_key(|value| value.source as i8);
+    values.sort_by_key(|value| value.source as i8);
     values.into_iter()
 }
 

@@ -19,7 +19,6 @@ use super::placeholder::{self, Providers};
 use super::problem::{Place, Problem, SourceFile};
 use super::settings::Fixed;
 use super::unsupported;
-use crate::cold::ColdSort;
 
 /// Reads the values of a file and adds errors to `problems`.
 pub(super) fn read(
@@ -51,7 +50,7 @@ pub(super) fn read(
 
     let mut entries = Vec::new();
     flatten(String::new(), table.get_ref(), &mut entries);
-    entries.cold_sort_by_key(|entry| entry.key_end);
+    entries.sort_by_key(|entry| entry.key_end);
     let mut set: BTreeMap<&'static str, Fixed> = BTreeMap::new();
     for Entry {
         name,

@@ -9,7 +9,6 @@ use super::key::Key;
 use super::listener_keys::{MECHANISMS, prefix_of};
 use super::listeners::Protocol;
 use super::settings::Settings;
-use crate::cold::ColdCollect;
 
 /// How clients of one listener connect.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,7 +46,7 @@ impl ListenerSecurity {
                 .into_iter()
                 .filter(has_own)
                 .map(|mechanism| (mechanism, sasl(Some(mechanism))))
-                .cold_collect(),
+                .collect(),
         }
     }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::check::elements_of;
 use crate::bind::LOCALHOST;
-use crate::cold::ColdCollect;
 
 /// One address to listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -266,7 +265,7 @@ pub(super) fn protocol_map(plain: &str) -> Result<BTreeMap<String, Protocol>, St
             })?;
             Ok((name.trim().to_ascii_uppercase(), protocol))
         })
-        .cold_try_collect()
+        .collect()
 }
 
 pub(super) fn check_protocol_map(plain: &str) -> Result<(), String> {
@@ -289,7 +288,7 @@ pub(super) fn overrides(plain: &str) -> Result<BTreeMap<String, i32>, String> {
             }
             Ok((address.trim().trim_matches(['[', ']']).to_owned(), number))
         })
-        .cold_try_collect()
+        .collect()
 }
 
 pub(super) fn check_overrides(plain: &str) -> Result<(), String> {

@@ -3,7 +3,6 @@
 use super::check::elements_of;
 use super::key::Type;
 use super::value::Value;
-use crate::cold::ColdSort;
 use crate::ids::BrokerId;
 
 /// The replicas of a topic that a replication throttle applies to.
@@ -64,7 +63,7 @@ impl Value for ThrottledReplicas {
             Some((number(partition)?, number(broker)?))
         };
         let mut replicas: Vec<_> = elements_of(text?).map(replica).collect::<Option<_>>()?;
-        replicas.cold_sort();
+        replicas.sort();
         Some(Self::Listed(replicas))
     }
 }

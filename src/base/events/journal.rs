@@ -14,7 +14,6 @@ use super::file::EventFile;
 use super::resets::reset_in;
 use super::store::Store;
 use crate::audit::AuditLog;
-use crate::cold::ColdSort;
 use crate::disk::Disk;
 use crate::ids::BrokerId;
 use crate::tasks::spawn_vital_thread;
@@ -129,7 +128,7 @@ impl Events {
     pub fn newest_first(&self) -> Vec<Arc<Event>> {
         let all = self.journal.get().map(|it| it.state.lock().store.all());
         let mut all = all.unwrap_or_default();
-        all.cold_sort_by_key(|event| event.id());
+        all.sort_by_key(|event| event.id());
         all.reverse();
         // Of two states of a merged event, the later one is now the first.
         all.dedup_by_key(|event| event.id());

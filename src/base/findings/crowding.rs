@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use super::finding::{Finding, hash};
-use crate::cold::ColdSort;
 
 /// Sorts so that notes, and otherwise the findings of the noisiest source, come last. Cutting off the end then keeps those of
 /// the others, also if the source varies its address, its client id or its subjects.
@@ -14,7 +13,7 @@ pub fn sort_quiet_first<T: Borrow<Finding>>(findings: &mut [T]) {
     for source in findings.iter().flat_map(|it| sources(it.borrow())) {
         *sizes.entry(source).or_default() += 1;
     }
-    findings.cold_sort_by_cached_key(|finding| {
+    findings.sort_by_cached_key(|finding| {
         let finding: &Finding = finding.borrow();
         let [user, kind, address, id, subject] = sources(finding).map(|it| sizes[&it]);
         let noise = [user, kind, address, id.max(subject)];

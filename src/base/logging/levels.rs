@@ -13,7 +13,6 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::{Context, Layer};
 
 use super::names;
-use crate::cold::{ColdCollect, ColdSort};
 
 /// The top logger, with Kafka's name.
 pub const ROOT: &str = "root";
@@ -152,7 +151,7 @@ impl Default for Levels {
         let own = LIBRARIES
             .iter()
             .map(|(name, level)| ((*name).to_owned(), *level))
-            .cold_collect();
+            .collect();
         Levels {
             root: LogLevel::Info,
             own,
@@ -211,7 +210,7 @@ impl Levels {
             .chain(self.own.keys().cloned())
             .chain(["klamm".into()])
             .collect();
-        names.cold_sort();
+        names.sort();
         names.dedup();
         let root = (ROOT.to_owned(), self.root);
         let others = names.into_iter().map(|name| {

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::configs::ConfigResource;
 use super::image::MetadataImage;
-use crate::cold::ColdCollect;
 use crate::ids::{BrokerId, TopicId};
 
 /// The partitions of one topic that were created or changed.
@@ -63,7 +62,7 @@ impl MetadataDelta {
                     before.and_then(|b| b.partition(*index)) != Some(*partition)
                 })
                 .map(|(index, _)| index)
-                .cold_collect();
+                .collect();
             if old.links().mirror(topic.id) != new.links().mirror(topic.id)
                 || old.restore_of(topic.id) != new.restore_of(topic.id)
             {

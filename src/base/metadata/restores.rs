@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::wire::{DecodeError, Reader, Writer};
-use crate::cold::ColdCollect;
 use crate::ids::{Offset, TimestampMs, TopicId};
 
 /// The tag of an empty field.
@@ -41,7 +40,7 @@ impl TopicRestore {
     #[must_use]
     pub fn at_beginning(&self) -> Self {
         Self {
-            pending: (0..self.ends.len() as i32).cold_collect(),
+            pending: (0..self.ends.len() as i32).collect(),
             has_offsets: false,
             ..self.clone()
         }

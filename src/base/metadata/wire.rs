@@ -6,7 +6,6 @@
 
 use std::sync::Arc;
 
-use crate::cold::ColdCollect;
 use uuid::Uuid;
 
 /// Why metadata bytes cannot be decoded.
@@ -135,14 +134,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub fn list<T, C: Default + Extend<T>>(
+    pub fn list<T, C: FromIterator<T>>(
         &mut self,
         element_size: usize,
         mut read: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<C, DecodeError> {
-        (0..self.len(element_size)?)
-            .map(|_| read(self))
-            .cold_try_collect()
+        (0..self.len(element_size)?).map(|_| read(self)).collect()
     }
 
     /// Reads the tagged fields at the end of a record. Unknown tags are skipped, so a newer version

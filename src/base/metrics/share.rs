@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::def::metrics;
 use super::samples::Samples;
-use crate::cold::ColdSort;
 use crate::lag::HeldRecords;
 use crate::unaccepted::{Reason, Totals};
 
@@ -122,7 +121,7 @@ impl Samples {
 
     pub fn share_groups(&mut self, sessions: usize, mut partitions: Vec<SharePartitionGauges>) {
         self.add(&SESSIONS, &[], sessions);
-        partitions.cold_sort_by(|a, b| (&a.group, &a.topic).cmp(&(&b.group, &b.topic)));
+        partitions.sort_by(|a, b| (&a.group, &a.topic).cmp(&(&b.group, &b.topic)));
         for same in partitions.chunk_by(|a, b| a.group == b.group && a.topic == b.topic) {
             let labels = [(&same[0].group).into(), (&same[0].topic).into()];
             let sum = |value: fn(&SharePartitionGauges) -> i64| same.iter().map(value).sum::<i64>();

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 
 use super::layout::Layout;
-use crate::cold::ColdSort;
 
 #[derive(Clone, Copy)]
 pub struct Limits {
@@ -48,7 +47,7 @@ pub fn even_out(layout: &mut Layout, limits: Limits) -> bool {
     let mut has_changed = false;
     loop {
         let bytes = |host: usize| layout.hosts[host].bytes;
-        order.cold_sort_by_key(|host| (bytes(*host), *host));
+        order.sort_by_key(|host| (bytes(*host), *host));
         let pair_of = |&heavy: &usize| {
             let mut lighter = order
                 .iter()
@@ -203,7 +202,7 @@ fn movable_by_size(layout: &Layout, held: &[usize], from: usize, to: usize) -> V
         .copied()
         .filter(|p| layout.may_move(*p, from, to));
     let mut movable: Vec<usize> = movable.collect();
-    movable.cold_sort_by_key(|p| (layout.partitions[*p].bytes, *p));
+    movable.sort_by_key(|p| (layout.partitions[*p].bytes, *p));
     movable.dedup();
     movable
 }

@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 
 use super::layout::Layout;
 use super::ring::Ring;
-use crate::cold::ColdSort;
 
 /// A host that may give replicas away.
 struct Source {
@@ -96,7 +95,7 @@ fn sources(layout: &Layout, scope: &[usize], is_source: impl Fn(usize) -> bool) 
     let source = |(host, mut ring): (usize, Ring)| {
         // The first ones are cheap: they are not on this host yet.
         let is_there = |p: &usize| layout.partitions[*p].original.contains(&host);
-        ring.partitions.cold_sort_by_key(is_there);
+        ring.partitions.sort_by_key(is_there);
         let blocked = Vec::new();
         Source {
             host,

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use smallvec::SmallVec;
 
 use super::input::{Goal, Node, Partition};
-use crate::cold::{ColdCollect, ColdSort};
 use crate::ids::BrokerId;
 use crate::metadata::Replicas;
 
@@ -67,8 +66,7 @@ impl Layout {
             most_replicas: usize::MAX,
             most_leads: usize::MAX,
         };
-        let mut by_id: BTreeMap<BrokerId, usize> =
-            nodes.iter().map(|n| n.id).zip(0..).cold_collect();
+        let mut by_id: BTreeMap<BrokerId, usize> = nodes.iter().map(|n| n.id).zip(0..).collect();
         for partition in partitions {
             let mut host = |&id: &BrokerId| {
                 *by_id.entry(id).or_insert_with(|| {
@@ -199,7 +197,7 @@ impl Layout {
 
     /// Makes a replica the first one. The others keep their order.
     pub fn lead(&mut self, p: usize, to: usize) {
-        self.change(p, |hosts| hosts.cold_sort_by_key(|host| *host != to));
+        self.change(p, |hosts| hosts.sort_by_key(|host| *host != to));
     }
 
     /// Restores the order of partitions whose replicas have all returned to their hosts.

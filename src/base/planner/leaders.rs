@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 
 use super::layout::Layout;
 use super::ring::Ring;
-use crate::cold::ColdSort;
 
 /// Evens out the leads of the partitions in `scope`: those of one topic, or all. Returns whether a lead
 /// has changed.
@@ -106,7 +105,7 @@ impl Leads<'_> {
     /// Passes one lead along a chain. Returns whether there was one.
     fn pass_along_chains(&mut self) -> bool {
         let mut sources = self.sources();
-        sources.cold_sort_by_key(|host| std::cmp::Reverse(self.count(*host)));
+        sources.sort_by_key(|host| std::cmp::Reverse(self.count(*host)));
         // A host that led nowhere from one source leads nowhere from those with fewer leads.
         let mut is_seen = vec![false; self.led.len()];
         let chain = sources

@@ -6,12 +6,11 @@ use std::collections::BTreeSet;
 
 use super::input::Partition;
 use super::layout::Layout;
-use crate::cold::{ColdCollect, ColdSort};
 
 /// Returns whether a replica has moved or was added.
 pub fn mend(layout: &mut Layout) -> bool {
     let open = (0..layout.hosts.len()).filter(|host| layout.is_open(*host));
-    let racks: BTreeSet<usize> = open.map(|host| layout.hosts[host].rack).cold_collect();
+    let racks: BTreeSet<usize> = open.map(|host| layout.hosts[host].rack).collect();
     let mut has_changed = false;
     for p in 0..layout.partitions.len() {
         while let Some((from, to)) = next_step(layout, &racks, p) {
@@ -26,7 +25,7 @@ pub fn mend(layout: &mut Layout) -> bool {
 pub fn place_required(layout: &mut Layout, partitions: &[Partition]) {
     let movable = (0..partitions.len()).filter(|p| layout.partitions[*p].is_movable);
     let mut order: Vec<usize> = movable.collect();
-    order.cold_sort_by_key(|p| Reverse(partitions[*p].bytes));
+    order.sort_by_key(|p| Reverse(partitions[*p].bytes));
     for p in order {
         let most = partitions[p].most_replicas.unwrap_or(usize::MAX).max(1);
         while layout.partitions[p].hosts.len() > most {

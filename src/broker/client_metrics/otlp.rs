@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use klamm_base::cold::ColdSort;
 use klamm_base::metrics::clients::{Point, Report};
 
 /// Points with a longer name or longer labels are left out.
@@ -118,7 +117,7 @@ pub fn decode(bytes: &[u8]) -> Option<Report> {
                 .iter()
                 .map(|it| format!("{}={}", it.key, it.text()))
                 .collect();
-            labels.cold_sort();
+            labels.sort();
             let (labels, value) = (labels.join(","), point.real.unwrap_or(point.whole as f64));
             if labels.len() <= TEXT_MAX && value.is_finite() {
                 points.insert((name.clone(), labels), value);

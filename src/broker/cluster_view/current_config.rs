@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::warn;
 
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::agreed::Difference;
 use klamm_base::config::broker::BrokerConfig;
 use klamm_base::config::settings::{Overrides, Settings};
@@ -181,7 +180,7 @@ fn of_group(image: &MetadataImage, name: &str) -> Overrides {
 pub fn overrides(map: &ConfigMap) -> Overrides {
     map.iter()
         .map(|(key, value)| (key.to_string(), value.to_string()))
-        .cold_collect()
+        .collect()
 }
 
 #[cfg(test)]

@@ -24,7 +24,6 @@ use crate::Broker;
 use crate::closing::Closing;
 use crate::transactions::markers;
 use klamm_base::audit::topic::is_taken;
-use klamm_base::cold::ColdCollect;
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::{
@@ -274,7 +273,7 @@ fn announce_restores(broker: &Broker, old: &MetadataImage, new: &MetadataImage) 
             .flat_map(|it| it.iter());
         logs.filter(|(_, it)| it.leader == broker.id)
             .map(|(number, _)| number)
-            .cold_collect()
+            .collect()
     };
     for (id, _) in new.running_restores() {
         let is_due = !old.is_being_restored(id) || !led(new).is_subset(&led(old));

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::unaccepted::Reason;
 use klamm_protocol::share_state::Unaccepted;
@@ -69,7 +68,7 @@ impl Tally {
                 last_time: now,
                 last_offset: ended.last_offset,
             });
-            self.written.cold_sort_by_key(|count| count.reason);
+            self.written.sort_by_key(|count| count.reason);
         }
         self.written.clone()
     }

@@ -11,7 +11,6 @@ use std::time::Duration;
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
 
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicId};
 use klamm_base::time::Mono;
 use klamm_coordinator::group::record::owned;
@@ -184,7 +183,7 @@ impl Fetchers {
     ) -> BTreeMap<PartitionId, Vec<ReaderFacts>> {
         let mut found = wanted
             .map(|id| (id, Vec::new()))
-            .cold_collect::<BTreeMap<_, _>>();
+            .collect::<BTreeMap<_, _>>();
         if found.is_empty() {
             return found;
         }

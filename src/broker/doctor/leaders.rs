@@ -8,7 +8,6 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 
 use crate::Broker;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, Offset, TopicId};
 use klamm_base::tasks::join_all;
 use klamm_protocol::doctor::{
@@ -51,7 +50,7 @@ impl Broker {
                     Some(registration) if registration.isr.contains(&self.id) => self.id,
                     _ => continue,
                 };
-                question.offsets.cold_sort();
+                question.offsets.sort();
                 question.offsets.dedup();
                 let mut wanted = WantedPartition {
                     partition: *number,

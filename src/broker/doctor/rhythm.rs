@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use klamm_base::cold::ColdSort;
 use klamm_base::time::Mono;
 
 /// A single pause may have been a failure, so it is trusted only this far.
@@ -46,7 +45,7 @@ impl Rhythm {
         // The newest one is always kept, because it outlives the others.
         self.pauses.truncate(PAUSES_MAX - 1);
         self.pauses.push(new);
-        self.pauses.cold_sort_by_key(|it| Reverse(it.length));
+        self.pauses.sort_by_key(|it| Reverse(it.length));
     }
 
     /// A pause is a change for the worse if it lasts for this time.

@@ -12,7 +12,6 @@ use super::stops;
 use super::track::{Now, Track, TrackedGroup};
 use super::verdict::drop_effects;
 use crate::Broker;
-use klamm_base::cold::ColdSort;
 use klamm_base::findings::Finding;
 use klamm_base::metrics::groups::GroupGauges;
 use klamm_base::time::Mono;
@@ -83,7 +82,7 @@ impl Broker {
             survey.subscribed.append(&mut facts.subscribed);
         }
         // Groups that are near each other then find their answers in the processor's cache.
-        census.groups.cold_sort_by_cached_key(|it| {
+        census.groups.sort_by_cached_key(|it| {
             it.topics
                 .first()
                 .map(|it| (it.id, it.positions.first().map(|it| it.offset)))

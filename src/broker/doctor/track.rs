@@ -9,7 +9,6 @@ use std::time::Duration;
 use super::habits::{Habits, PATIENCE, Progress};
 use super::members::{Beginning, Reading, own_readers};
 use super::stopping::Stopping;
-use klamm_base::cold::ColdCollect;
 use klamm_base::findings::ClientName;
 use klamm_base::ids::{Offset, TimestampMs, TopicId};
 use klamm_base::lag::{Age, lag};
@@ -257,7 +256,7 @@ fn align<T, W, K: Ord>(
         let mut old = items
             .drain(..)
             .map(|it| (key(&it), it))
-            .cold_collect::<BTreeMap<_, _>>();
+            .collect::<BTreeMap<_, _>>();
         *items = wanted
             .iter()
             .map(|it| old.remove(&wanted_key(it)).unwrap_or_else(|| new(it)))

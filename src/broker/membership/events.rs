@@ -9,7 +9,6 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::Broker;
-use klamm_base::cold::ColdSort;
 use klamm_base::events::{Event, Kind};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
@@ -64,7 +63,7 @@ fn keepers(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
     let rack = image.broker(own).and_then(|broker| broker.rack.as_ref());
     let others = image.brokers().values();
     let mut others: Vec<_> = others.filter(|it| it.id != own && !it.fenced).collect();
-    others.cold_sort_by_key(|it| (it.rack.as_ref() == rack, it.id < own, it.id));
+    others.sort_by_key(|it| (it.rack.as_ref() == rack, it.id < own, it.id));
     others.iter().take(ATTEMPTS).map(|it| it.id).collect()
 }
 

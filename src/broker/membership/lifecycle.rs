@@ -19,7 +19,6 @@ use crate::cluster_view::topics::is_internal_topic;
 use crate::{Broker, replication::directories, replication::reports};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::Offset;
 use klamm_base::metadata::features::{KLAMM_VERSION, SUPPORTED};
@@ -355,5 +354,5 @@ fn request(broker: &Broker, registration: &Registration) -> BrokerRegistrationRe
         .with_rack(registration.rack.as_deref().map(text))
         .with_log_dirs(registration.log_dirs.clone())
         .with_previous_broker_epoch(registration.previous_epoch)
-        .with_unknown_tagged_fields(role_field.into_iter().cold_collect())
+        .with_unknown_tagged_fields(role_field.into_iter().collect())
 }

@@ -18,7 +18,6 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use crate::Broker;
-use klamm_base::cold::ColdCollect;
 use klamm_base::coordinator_topics::TRANSACTION_STATE;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{NO_LEADER, Offset, ProducerId, TimestampMs, TopicPartition};
@@ -160,7 +159,7 @@ impl Broker {
             let was_mirror = |it: &&Open| image.mirror_role(&it.partition.topic).is_some();
             return Some(open.iter().filter(was_mirror).collect());
         };
-        let leaders: BTreeSet<_> = shards.iter().map(|shard| shard.leader).cold_collect();
+        let leaders: BTreeSet<_> = shards.iter().map(|shard| shard.leader).collect();
         if leaders.contains(&NO_LEADER) {
             return None;
         }

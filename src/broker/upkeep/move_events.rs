@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use uuid::Uuid;
 
 use crate::Broker;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::events::{Actor, Event, Kind};
 use klamm_base::ids::{TimestampMs, TopicPartition};
 
@@ -30,9 +29,7 @@ pub fn of_request(
 ) -> Vec<(TopicPartition, Event)> {
     let logs = &broker.replicas.logs;
     let pending = logs.future_logs().into_iter();
-    let pending: BTreeMap<_, _> = pending
-        .map(|it| (it.partition, it.directory))
-        .cold_collect();
+    let pending: BTreeMap<_, _> = pending.map(|it| (it.partition, it.directory)).collect();
     let events = asked.iter().filter_map(|(name, to)| {
         let (present, _) = place_of(broker, name)?;
         let (kind, what, path) = match pending.get(name) {
@@ -60,7 +57,7 @@ pub fn of_request(
         Some((name.clone(), event))
     });
     let mut events: Vec<_> = events.collect();
-    events.cold_sort_by_key(|(_, event)| event.kind);
+    events.sort_by_key(|(_, event)| event.kind);
     events
 }
 
@@ -87,8 +84,5 @@ pub(super) fn after_round(
         let cancelled = event(broker, &new.partition, Kind::DiskMoveCancelled, &what);
         broker.events().record(cancelled);
     }
-    *failed = all
-        .into_iter()
-        .map(|it| (it.partition, it.at))
-        .cold_collect();
+    *failed = all.into_iter().map(|it| (it.partition, it.at)).collect();
 }

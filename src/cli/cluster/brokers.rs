@@ -5,7 +5,6 @@ use serde::Serialize;
 
 use crate::error::Result;
 use crate::output::{Format, Table, note, or_dash};
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::BrokerId;
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
@@ -49,7 +48,7 @@ impl Brokers {
         let registered = registered.into_iter();
         let hidden = registered.filter(|(id, _)| !metadata.brokers.contains_key(id));
         rows.extend(hidden.map(|(id, hidden)| fenced(&metadata, id, hidden.broker)));
-        rows.cold_sort_by_key(|row| row.id);
+        rows.sort_by_key(|row| row.id);
         let drained = client.drained_nodes().await;
         let leaving = client.leaving_nodes().await;
         for row in &mut rows {

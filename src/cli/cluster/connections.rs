@@ -14,7 +14,6 @@ use crate::error::{CliError, Result};
 use crate::outcome::{ask_reachable, report_stopped};
 use crate::output::{Format, Table, note, or_dash};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::BrokerId;
 use klamm_base::open_connections::{OpenConnection, OpenConnections};
 use klamm_base::tasks::try_join_all;
@@ -96,7 +95,7 @@ impl Connections {
             }
             rows.extend(changes(before, after, self.over));
         }
-        rows.cold_sort_by(|a, b| b.traffic().total_cmp(&a.traffic()));
+        rows.sort_by(|a, b| b.traffic().total_cmp(&a.traffic()));
         format.print(&rows, || table(&rows))?;
         completeness
     }

@@ -9,7 +9,6 @@ use crate::connect::existing_topic;
 use crate::error::Result;
 use crate::outcome::{report_stopped, show};
 use crate::output::{Format, Table, or_dash};
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::BrokerId;
 use klamm_base::tasks::join_all;
 use klamm_client::Client;
@@ -131,7 +130,7 @@ fn replicas_table(dirs: &[Dir]) -> String {
         .iter()
         .flat_map(|dir| dir.partitions.iter().map(move |p| (p, dir)))
         .collect();
-    rows.cold_sort_by(|(a, d), (b, e)| {
+    rows.sort_by(|(a, d), (b, e)| {
         (&a.topic, a.partition, d.broker).cmp(&(&b.topic, b.partition, e.broker))
     });
     for (p, dir) in rows {

@@ -11,7 +11,6 @@ use super::voters::{pass_on_only_vote, require_other_voter};
 use crate::error::{CliError, Result};
 use crate::moves;
 use crate::output::{Format, note};
-use klamm_base::cold::ColdSort;
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_client::Client;
@@ -75,7 +74,7 @@ type Made = BTreeMap<TopicPartition, (Planned, usize)>;
 
 impl Remove {
     pub async fn run(mut self, client: &Client, format: Format) -> Result {
-        self.nodes.cold_sort();
+        self.nodes.sort();
         self.nodes.dedup();
         if self.cancel {
             return self.cancel(client, format).await;
@@ -203,7 +202,7 @@ impl Remove {
         }
         moves::warn_of(new);
         racks.partitions.extend_from_slice(&new.partitions);
-        racks.partitions.cold_sort();
+        racks.partitions.sort();
         racks.partitions.dedup();
         Ok(())
     }

@@ -7,7 +7,6 @@ use super::{Entity, scope};
 use crate::connect::existing_topic;
 use crate::error::{CliError, Result};
 use crate::output::{Format, Table, note};
-use klamm_base::cold::ColdSort;
 use klamm_base::config::describe::is_listed_only_if_set;
 use klamm_base::nearest::nearest;
 use klamm_base::visible::escaped;
@@ -98,7 +97,7 @@ impl Describe {
         resource: &ConfigResource,
         mut entries: Vec<ConfigEntry>,
     ) -> Result<Vec<ConfigEntry>> {
-        entries.cold_sort_by(|a, b| a.name.cmp(&b.name));
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
         if self.all {
             return Ok(entries);
         }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use super::login::{Chosen, Identity, Login};
 use crate::error::{CliError, Result};
 use crate::files;
-use klamm_base::cold::ColdSort;
 use klamm_base::words::quoted;
 use klamm_network::connection::{SavedLogin, SignOnClient};
 
@@ -98,7 +97,7 @@ fn others(dir: Option<&Path>) -> String {
             Some(name.strip_suffix(".toml")?.to_owned())
         })
         .collect();
-    names.cold_sort();
+    names.sort();
     match names.is_empty() {
         true => String::new(),
         false => format!("; the profiles are {}", names.join(", ")),

@@ -22,7 +22,6 @@ use self::log::Depth;
 use self::sink::Sink;
 use super::error::{CliError, Result};
 use super::output::Format;
-use klamm_base::cold::ColdSort;
 use klamm_storage::names::SET_ASIDE;
 
 #[derive(Args)]
@@ -123,7 +122,7 @@ fn files_of(path: &Path) -> Result<Vec<PathBuf>> {
     let files: std::io::Result<Vec<_>> = entries.map(|entry| Ok(entry?.path())).collect();
     let mut files = files.map_err(CliError::file("list", path))?;
     files.retain(|file| !file.ends_with(".DS_Store"));
-    files.cold_sort();
+    files.sort();
     Ok(files)
 }
 

@@ -7,7 +7,6 @@ use serde::Serialize;
 
 use super::sink::Sink;
 use crate::error::{CliError, Result};
-use klamm_base::cold::ColdSort;
 use klamm_base::disk::{Disk, RealDisk};
 use klamm_base::metadata::snapshot::records;
 use klamm_controller::quorum::inspect::{self, InspectedEntry, InspectedLog, Payload};
@@ -228,7 +227,7 @@ pub fn verify(dir: &Path) -> Result<Vec<Finding>> {
         .map_err(CliError::file("list", dir))?
         .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
         .collect();
-    names.cold_sort();
+    names.sort();
     let logs: Vec<(u64, &str)> = names
         .iter()
         .filter_map(|name| Some((name.strip_suffix(".log")?.parse().ok()?, name.as_str())))

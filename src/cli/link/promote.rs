@@ -11,7 +11,6 @@ use super::requests::{POLL, alter, describe, request, shortened, warn, with_note
 use crate::error::{CliError, Result};
 use crate::output::{Format, lines, note, report};
 use crate::{runtime, when};
-use klamm_base::cold::ColdSort;
 use klamm_client::Client;
 use klamm_client::link::selection::Selection;
 use klamm_client::link::status::{LinkStatus, NoteStatus};
@@ -120,7 +119,7 @@ impl Promote {
         notes.extend(before.notes_of(&[links::note::GROUP_NOT_COPIED]).cloned());
         warn(&notes);
         let mut topics: Vec<String> = begun.topics.into_iter().map(|it| it.name).collect();
-        topics.cold_sort();
+        topics.sort();
         if !self.force && !self.dry_run && !topics.is_empty() {
             note(format!(
                 "Waiting until the source has had no new record for {}. Producers can move now.",
@@ -139,7 +138,7 @@ impl Promote {
                 .into_iter()
                 .filter(DescribedMirror::is_promoted);
             topics.extend(promoted.map(|it| it.name).filter(is_new));
-            topics.cold_sort();
+            topics.sort();
             topics.dedup();
         }
         let promoted = Promoted {

@@ -12,7 +12,6 @@ use super::layout::pretty;
 use super::lookup;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
-use klamm_base::cold::ColdSort;
 use klamm_base::visible::escaped;
 use klamm_client::registry::{
     Definition, Pending, Reference, Registry, RegistryError, Stored, Version,
@@ -175,7 +174,7 @@ impl Texts<'_> {
         let normalize = self.normalize || self.registry.normalizes(subject).await?;
         let mut references = file.references.clone();
         if normalize {
-            references.cold_sort();
+            references.sort();
             references.dedup();
         }
         let mut new = Side {

@@ -7,7 +7,6 @@ use serde::Serialize;
 
 use crate::error::Result;
 use crate::output::{Format, Table, lines, or_dash};
-use klamm_base::cold::ColdSort;
 use klamm_client::name::NameOrPattern;
 use klamm_client::registry::{Registry, RegistryError, Stored};
 
@@ -49,7 +48,7 @@ impl List {
         let mut names = registry.subjects(self.deleted).await?;
         let chosen = &self.subjects;
         names.retain(|name| chosen.is_empty() || chosen.iter().any(|it| it.matches(name)));
-        names.cold_sort();
+        names.sort();
         if self.names {
             return format.print(&names, || lines(&names));
         }
@@ -77,7 +76,7 @@ impl List {
         }
         let mut all = Vec::new();
         for (subject, mut rows) in subjects {
-            rows.cold_sort_by_key(|row| row.version);
+            rows.sort_by_key(|row| row.version);
             if rows.is_empty() {
                 rows.push(Row {
                     subject,

@@ -8,7 +8,6 @@ use crate::error::{CliError, Result};
 use crate::group::explain;
 use crate::output::{Format, Table, note, or_dash};
 use crate::partitions::TopicPartitions;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::words::argument;
 use klamm_client::Client;
@@ -82,7 +81,7 @@ impl Pending {
         if !self.topic.is_empty() {
             chosen = meant_partitions(client, &self.topic).await?;
         }
-        chosen.cold_sort();
+        chosen.sort();
         let is_wanted = |it: &TopicPartition| chosen.is_empty() || chosen.binary_search(it).is_ok();
         let pending = client
             .pending_jobs(&self.group, is_wanted, self.limit)

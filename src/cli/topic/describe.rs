@@ -10,7 +10,6 @@ use crate::error::Result;
 use crate::outcome::show;
 use crate::output::{Format, Table, or_dash};
 use crate::settings::with_unit;
-use klamm_base::cold::ColdSort;
 use klamm_base::config::def::TOPIC;
 use klamm_base::metadata::uuid64;
 use klamm_client::cluster::Topics;
@@ -106,7 +105,7 @@ impl Describe {
         let named = self.topics.iter().filter(|topic| !topic.is_pattern());
         let mut names: Vec<&str> = named.map(NameOrPattern::text).collect();
         names.extend(by_pattern.keys().map(String::as_str));
-        names.cold_sort();
+        names.sort();
         names.dedup();
         let asked = if names.is_empty() {
             Topics::All

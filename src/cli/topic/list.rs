@@ -6,7 +6,6 @@ use serde::Serialize;
 use super::on_disk::on_disk;
 use crate::error::{CliError, Result};
 use crate::output::{Format, Table, lines, note, or_dash};
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::TopicPartition;
 use klamm_base::metadata::uuid64;
 use klamm_base::visible::escaped;
@@ -135,7 +134,7 @@ async fn add_contents(client: &Client, topics: &[&Topic], rows: &mut [Row]) -> R
     });
     let leaders = topics.iter().flat_map(|topic| &topic.partitions);
     let mut leaders = Vec::from_iter(leaders.filter_map(|p| p.leader));
-    leaders.cold_sort();
+    leaders.sort();
     leaders.dedup();
     let (bounds, on_disk, unreachable) = tokio::join!(
         known_bounds(client, partitions),

@@ -18,7 +18,6 @@ use serde::Serialize;
 use crate::Client;
 use crate::problem::outcome;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::metadata::access::{
     Acl, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
@@ -46,7 +45,7 @@ pub async fn all(client: &Client) -> Result<Vec<Acl>, ClientError> {
     if knows_subjects(client).await? {
         acls.extend(of_type(client, AclResourceType::Subject as i8).await?);
     }
-    acls.cold_sort();
+    acls.sort();
     Ok(acls)
 }
 

@@ -10,7 +10,6 @@ use super::names::CLUSTER;
 use super::settings;
 use crate::{Client, credentials};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::metadata::access::principals::GROUP;
 use klamm_base::metadata::access::{Acl, AclOperation, AclPermission, AclResourceType};
 use klamm_network::connection::ClientError;
@@ -125,7 +124,7 @@ async fn locks_out(
         return Ok(false);
     }
     let mut users: BTreeSet<String> = match credentials::users(client, None).await {
-        Ok(users) => users.into_keys().cold_collect(),
+        Ok(users) => users.into_keys().collect(),
         // The user may not change anything, and the command will say so.
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
             return Ok(false);
@@ -158,7 +157,7 @@ async fn locks_out(
             users.extend(named.filter_map(|it| Some(it.strip_prefix("User:")?.to_owned())));
         }
     }
-    let removed: BTreeSet<&Acl> = change.removed_rules.iter().cold_collect();
+    let removed: BTreeSet<&Acl> = change.removed_rules.iter().collect();
     let after = before.iter().filter(|acl| !removed.contains(acl));
     let after: Vec<Acl> = after.chain(change.added_rules).cloned().collect();
     let host = author.host;

@@ -10,7 +10,6 @@ use crate::Client;
 use crate::every_node::{NodeResponse, ask_every_node};
 use crate::times::shown;
 use klamm_base::audit::topic::SINCE_LEVEL;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::words::plural;
 use klamm_network::connection::ClientError;
@@ -75,7 +74,7 @@ impl Nodes {
                 sleep(PAUSE).await;
                 continue;
             }
-            let silent = unanswered.nodes().cold_collect::<BTreeSet<_>>();
+            let silent = unanswered.nodes().into_iter().collect::<BTreeSet<_>>();
             problems.extend(unanswered.notes(|_, nodes| {
                 format!("There is no answer from {nodes}, so the latest records can be missing.")
             }));

@@ -28,7 +28,6 @@ pub use self::truncation::Position;
 use super::cluster::Client;
 use super::retry;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, NO_LEADER, NO_LEADER_EPOCH, Offset, TopicId, TopicPartition};
 use klamm_network::connection::ClientError;
 
@@ -163,7 +162,7 @@ impl Consumer {
         self.partitions = positions
             .into_iter()
             .map(|(partition, position)| (partition, Reading::from(position.into())))
-            .cold_collect();
+            .collect();
         self.ready.clear();
         self.refresh = Some(Instant::now());
     }

@@ -15,7 +15,6 @@ use kafka_protocol::messages::{BrokerId, OffsetForLeaderEpochRequest};
 use crate::cluster::{Client, topic_name};
 use crate::leaders::PerPartition;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicPartition};
 use klamm_network::connection::{ClientError, Connection};
 
@@ -95,7 +94,7 @@ async fn ask_for_ends(
     let Ok(version @ FOR_CONSUMERS..) = connection.version_of::<OffsetForLeaderEpochRequest>()
     else {
         let unknown = |(partition, _)| (partition, Ok(Position::from(-1)));
-        return Ok(positions.into_iter().map(unknown).cold_collect());
+        return Ok(positions.into_iter().map(unknown).collect());
     };
     let by_topic = positions.chunk_by(|(one, _), (other, _)| one.topic == other.topic);
     let topics = by_topic.map(|same| {

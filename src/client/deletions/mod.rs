@@ -26,7 +26,6 @@ use crate::log_dirs::dirs_of;
 use crate::offsets::OffsetSpec;
 use crate::topics::HIGH_WATERMARK;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_base::time::Clock;
 use klamm_network::connection::ClientError;
@@ -44,7 +43,7 @@ impl Client {
         Box::pin(async move {
             in_time(async {
                 let partitions = self.partitions_of(topics).await?.into_iter();
-                self.count(partitions.map(|it| (it, Some(Offset::MAX))).cold_collect())
+                self.count(partitions.map(|it| (it, Some(Offset::MAX))).collect())
                     .await
             })
             .await
@@ -61,7 +60,7 @@ impl Client {
                 HIGH_WATERMARK => (partition.clone(), Some(Offset::MAX)),
                 offset => (partition.clone(), Some(offset)),
             });
-            in_time(self.count(cuts.cold_collect())).await
+            in_time(self.count(cuts.collect())).await
         })
     }
 
@@ -108,10 +107,7 @@ impl Client {
         if !loss.deletes_records() {
             return Ok(loss);
         }
-        let topics = cuts
-            .keys()
-            .map(|it| &*it.topic)
-            .cold_collect::<BTreeSet<_>>();
+        let topics = cuts.keys().map(|it| &*it.topic).collect::<BTreeSet<_>>();
         let delayed = self.with_delays(&Vec::from_iter(topics)).await;
         let deleted = cuts.iter().map(|(partition, cut)| {
             let offsets = |log: &Bounds| log.earliest..log.latest.min(cut.unwrap_or(Offset::MAX));
@@ -188,7 +184,7 @@ impl Client {
             let offsets = bounds.get(&partition).map(|log| log.earliest..log.latest);
             (partition, offsets)
         });
-        self.count_jobs(&concerned.cold_collect()).await
+        self.count_jobs(&concerned.collect()).await
     }
 
     async fn count_tightened(

@@ -11,7 +11,6 @@ use super::retention::{CONFIGS, Retention};
 use crate::Client;
 use crate::group::share_offsets::ShareOffsets;
 use crate::words::plural;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_network::connection::ClientError;
 
@@ -42,7 +41,7 @@ impl Client {
         let all = described.unwrap_or_default().into_iter();
         let delayed =
             all.filter(|(_, it)| it.as_ref().is_ok_and(|it| Retention::of(it).has_delays));
-        delayed.map(|(name, _)| name).cold_collect()
+        delayed.map(|(name, _)| name).collect()
     }
 
     pub(super) async fn count_jobs(&self, concerned: &Concerned) -> Counted {

@@ -15,7 +15,6 @@ use crate::cluster::Topics;
 use crate::offsets::IsolationLevel;
 use crate::redrive::{Newest, Redrive, RedriveError, RedriveOptions};
 use crate::words::{argument, duration, plural};
-use klamm_base::cold::ColdCollect;
 use klamm_base::findings::{Finding, Kind, Severity};
 use klamm_base::ids::{TimestampMs, TopicPartition};
 use klamm_protocol::doctor::DeadLetterQueue;
@@ -70,9 +69,7 @@ impl Diagnosis {
         )
         .await?;
         let with_new = firsts.iter().filter(|(_, offset)| **offset >= 0);
-        let with_new = with_new
-            .map(|(it, _)| &*it.topic)
-            .cold_collect::<BTreeSet<_>>();
+        let with_new = with_new.map(|(it, _)| &*it.topic).collect::<BTreeSet<_>>();
         for queue in queues
             .iter()
             .filter(|it| with_new.contains(it.topic.as_str()))

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::report::{Listed, Report};
 use crate::words::plural;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::findings::{ClientName, Filter, Finding, Kind, Severity, sort_quiet_first};
 use klamm_base::ids::{BrokerId, TimestampMs};
 use klamm_base::nearest::nearest;
@@ -50,7 +49,7 @@ impl Diagnosis {
         self.is_cluster_hidden |= !response.may_describe_cluster;
         self.dead_letter_queues.extend(response.dead_letter_queues);
         if let Some(topics) = response.group_topics {
-            self.group_topics = Some(topics.iter().map(ToString::to_string).cold_collect());
+            self.group_topics = Some(topics.iter().map(ToString::to_string).collect());
         }
         if response.is_incomplete {
             let node = response.node_id;
@@ -124,7 +123,7 @@ impl Diagnosis {
         }
         let all = self.of_cluster.into_iter().chain(findings).enumerate();
         let mut findings = Vec::from_iter(all.map(|(noise, it)| Listed::new(it, noise, self.now)));
-        findings.cold_sort_by_key(|it| {
+        findings.sort_by_key(|it| {
             let is_of_clients = it.kind != Kind::Cluster;
             (it.severity, is_of_clients, Reverse(it.first_time), it.kind)
         });

@@ -8,7 +8,6 @@ use crate::Client;
 use crate::coordinator::Coordinated;
 use crate::every_node::ask_node;
 use crate::group::lag::Progress;
-use klamm_base::cold::ColdCollect;
 use klamm_base::findings::Filter;
 use klamm_base::ids::TopicPartition;
 use klamm_base::lag::Age;
@@ -62,7 +61,7 @@ impl Client {
         let mut report = diagnosis.into_report();
         report.shorten();
         Some(GroupDiagnosis {
-            waiting: waiting.cold_collect(),
+            waiting: waiting.collect(),
             findings: report.findings,
         })
     }

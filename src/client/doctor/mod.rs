@@ -17,7 +17,6 @@ use crate::cluster::Topics;
 use crate::every_node::{Gap, NodeResponse, ask_every_node};
 use crate::status::facts::Facts;
 use crate::status::judgement::judge;
-use klamm_base::cold::ColdCollect;
 use klamm_base::findings::{Filter, Finding, Kind};
 use klamm_base::ids::BrokerId;
 use klamm_network::connection::ClientError;
@@ -52,7 +51,7 @@ impl Diagnosis {
         diagnosis.gaps.extend(gaps.notes(note));
         if diagnosis.has_unknown_topics() {
             let metadata = client.metadata(Topics::All, false).await?;
-            diagnosis.existing_topics = metadata.topics.into_keys().cold_collect();
+            diagnosis.existing_topics = metadata.topics.into_keys().collect();
         }
         Ok(diagnosis)
     }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::words::plural;
-use klamm_base::cold::ColdSort;
 use klamm_base::findings::{ClientName, Finding, Kind, Severity};
 use klamm_base::ids::{BrokerId, TimestampMs};
 
@@ -78,7 +77,7 @@ impl Report {
             let same = noises.entry((finding.kind, finding.severity)).or_default();
             same.push(finding.noise);
         }
-        noises.values_mut().for_each(|same| same.cold_sort());
+        noises.values_mut().for_each(|same| same.sort());
         let before = self.findings.len();
         self.findings.retain(|finding| {
             let first_omitted = noises[&(finding.kind, finding.severity)].get(OF_ONE_KIND);

@@ -14,7 +14,6 @@ use super::group_id;
 use crate::cluster::{Client, topic_name};
 use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::tasks::try_join_all;
 use klamm_network::connection::ClientError;
@@ -62,7 +61,7 @@ impl Client {
                 group_type: listed.group_type.to_string(),
             })
             .collect();
-        groups.cold_sort_by(|a, b| a.group.cmp(&b.group));
+        groups.sort_by(|a, b| a.group.cmp(&b.group));
         groups.dedup_by(|a, b| a.group == b.group);
         Ok(groups)
     }

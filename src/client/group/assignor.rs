@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::TopicPartition;
 
 /// A member with the topics it subscribes to.
@@ -29,14 +28,14 @@ pub fn assign(
     let mut assigned: BTreeMap<_, _> = subscribers
         .iter()
         .map(|s| (s.member_id.clone(), Vec::new()))
-        .cold_collect();
+        .collect();
     for (topic, &count) in partitions {
         let mut interested: Vec<&Subscriber> = subscribers
             .iter()
             .filter(|s| s.topics.contains(topic))
             .collect();
         // Static members come first, as in `AbstractPartitionAssignor.MemberInfo`.
-        interested.cold_sort_by_key(|s| {
+        interested.sort_by_key(|s| {
             (
                 s.instance_id.is_none(),
                 s.instance_id.clone(),

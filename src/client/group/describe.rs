@@ -14,7 +14,6 @@ use super::{group_id, protocol};
 use crate::cluster::Client;
 use crate::coordinator::Coordinated;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::TopicPartition;
 use klamm_network::connection::ClientError;
 use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
@@ -286,7 +285,7 @@ fn consumer_member(member: consumer_group_describe_response::Member) -> GroupMem
                 .map(|partition| TopicPartition::new(&**topic.topic_name, *partition))
         })
         .collect();
-    assignment.cold_sort();
+    assignment.sort();
     GroupMember {
         member_id: member.member_id.to_string(),
         instance_id: member.instance_id.map(|id| id.to_string()),
@@ -308,7 +307,7 @@ fn classic_member(
         Ok(Vec::new())
     };
     let mut assignment = decoded.unwrap_or_default();
-    assignment.cold_sort();
+    assignment.sort();
     GroupMember {
         member_id: member.member_id.to_string(),
         instance_id: member.group_instance_id.map(|id| id.to_string()),

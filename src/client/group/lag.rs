@@ -7,7 +7,6 @@ use serde::Serialize;
 use crate::bounds::Bounds;
 use crate::group::describe::GroupMember;
 use crate::group::offsets::CommittedOffset;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::lag::{HeldRecords, lag};
 
@@ -49,7 +48,7 @@ pub fn progress(
                 .iter()
                 .map(move |partition| (partition, member))
         })
-        .cold_collect();
+        .collect();
     partitions(members, committed)
         .iter()
         .map(|partition| {
@@ -85,7 +84,7 @@ pub fn partitions(
         .flat_map(|member| &member.assignment)
         .chain(committed.keys())
         .cloned()
-        .cold_collect()
+        .collect()
 }
 
 /// The total lag of the partitions whose lag is known; `None` if there are none.

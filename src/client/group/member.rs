@@ -34,7 +34,6 @@ use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
 use crate::retry::is_temporary;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::TopicPartition;
 use klamm_network::connection::ClientError;
 
@@ -277,7 +276,7 @@ impl Member {
             .iter()
             .flat_map(|s| &s.topics)
             .map(String::as_str)
-            .cold_collect();
+            .collect();
         let names: Vec<&str> = names.into_iter().collect();
         let metadata = self.client.metadata(Topics::Named(&names), false).await?;
         let topics = metadata
@@ -286,9 +285,9 @@ impl Member {
             .filter(|(_, topic)| topic.error.is_none());
         let counts: BTreeMap<_, _> = topics
             .map(|(name, topic)| (name, topic.partitions.len() as i32))
-            .cold_collect();
+            .collect();
         let counted = |name: &&str| (name.to_string(), counts.get(*name).copied().unwrap_or(0));
-        self.assigned_topics = names.iter().map(counted).cold_collect();
+        self.assigned_topics = names.iter().map(counted).collect();
         let assignment = |(member, partitions): (String, Vec<TopicPartition>)| {
             SyncGroupRequestAssignment::default()
                 .with_member_id(StrBytes::from_string(member))

@@ -7,7 +7,6 @@ use super::lag::{Progress, partitions, progress};
 use super::share_offsets::ShareOffsets;
 use crate::bounds::known_bounds;
 use crate::cluster::Client;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::TopicPartition;
 use klamm_base::unaccepted::Reason;
 use klamm_network::connection::ClientError;
@@ -34,7 +33,7 @@ impl Client {
                 row.held = share.held.remove(&partition);
                 let totals = share.unaccepted.remove(&partition).unwrap_or_default();
                 let counts = Reason::ALL.map(Reason::name).into_iter().zip(totals);
-                row.unaccepted = counts.filter(|(_, total)| *total > 0).cold_collect();
+                row.unaccepted = counts.filter(|(_, total)| *total > 0).collect();
                 if let Some(lag) = share.lags.get(&partition) {
                     row.lag = row.lag.min(Some(*lag));
                 }

@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::TopicPartition;
 
 /// The protocol type of consumers.
@@ -50,7 +49,7 @@ pub fn decode_subscription(mut bytes: Bytes) -> Result<Vec<String>, Malformed> {
 
 pub fn encode_assignment(partitions: &[TopicPartition]) -> Bytes {
     let mut partitions: Vec<&TopicPartition> = partitions.iter().collect();
-    partitions.cold_sort();
+    partitions.sort();
     let topics: Vec<&[&TopicPartition]> = partitions.chunk_by(|a, b| a.topic == b.topic).collect();
     let mut out = Vec::new();
     out.put_i16(ASSIGNMENT_VERSION);

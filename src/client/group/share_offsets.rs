@@ -19,7 +19,6 @@ use crate::cluster::{Client, topic_name};
 use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::lag::HeldRecords;
 use klamm_base::unaccepted::Totals;
@@ -142,7 +141,7 @@ impl Client {
                     )
                 })
             });
-            Ok(rows.cold_collect())
+            Ok(rows.collect())
         })
     }
 
@@ -152,7 +151,7 @@ impl Client {
         group: &str,
         partitions: &[TopicPartition],
     ) -> Result<PerPartition<()>, ClientError> {
-        let names: BTreeSet<&str> = partitions.iter().map(|it| &*it.topic).cold_collect();
+        let names: BTreeSet<&str> = partitions.iter().map(|it| &*it.topic).collect();
         let topics = names.into_iter().map(|name| {
             DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(name))
         });
@@ -176,7 +175,7 @@ impl Client {
                 .filter(|it| *it.topic == **topic.topic_name);
             own.map(|it| (it.clone(), result(topic.error_code)))
         });
-        Ok(rows.cold_collect())
+        Ok(rows.collect())
     }
 }
 

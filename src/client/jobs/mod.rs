@@ -11,7 +11,6 @@ use serde::Serialize;
 pub use self::effect::{ResetEffect, deletion_warning};
 use crate::Client;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::ClientError;
@@ -96,11 +95,11 @@ impl PendingJobs {
         let listed = |job: Job| PendingJob::new(partition, job);
         self.unfinished_count += response.unfinished_count;
         (self.unfinished).extend(response.unfinished.into_iter().map(listed));
-        (self.unfinished).cold_sort_by_key(|job| Reverse((job.blocked_jobs, job.delivery_count)));
+        (self.unfinished).sort_by_key(|job| Reverse((job.blocked_jobs, job.delivery_count)));
         self.unfinished.truncate(limit);
         self.scheduled_count += response.scheduled_count;
         (self.scheduled).extend(response.scheduled.into_iter().map(listed));
-        self.scheduled.cold_sort_by_key(|job| job.until);
+        self.scheduled.sort_by_key(|job| job.until);
         self.scheduled.truncate(limit);
     }
 }

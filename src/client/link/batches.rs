@@ -11,7 +11,6 @@ use crate::consumer::late::{self, PATIENT_WAIT, are_records_late};
 use crate::metadata::Topic;
 use crate::offsets::IsolationLevel;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::batch::BatchHeader;
@@ -93,7 +92,9 @@ impl<'a> PartitionReader<'a> {
             .leader
             .ok_or_else(|| refused(ErrorCode::LeaderNotAvailable))?;
         let wanted = [(self.partition.clone(), offset)];
-        let ids = [(self.partition.topic.clone(), self.topic_id)].cold_collect();
+        let ids = [(self.partition.topic.clone(), self.topic_id)]
+            .into_iter()
+            .collect();
         let mut rows = fetch(self.client, leader, options, StrBytes::new(), &wanted, &ids).await?;
         let (_, data) = rows
             .pop()

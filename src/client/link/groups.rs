@@ -19,7 +19,6 @@ use crate::coordinator::Coordinated;
 use crate::group::group_id;
 use crate::group::offsets::{GROUPS, NAMES, coordinator_moved};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, Offset, TopicId};
 use klamm_base::tasks::{join_all, try_join_all};
 use klamm_network::connection::{ClientError, Connection};
@@ -174,7 +173,7 @@ impl Client {
                         let topic = StrBytes::from(at.topic.to_string());
                         ((topic, at.partition), (start.offset, StrBytes::new()))
                     });
-                    all.groups.entry(name.clone()).or_default().offsets = starts.cold_collect();
+                    all.groups.entry(name.clone()).or_default().offsets = starts.collect();
                 }
                 Err(error) => all.fail(name, error),
             }

@@ -16,7 +16,6 @@ use crate::cluster::Topics;
 use crate::metadata::Topic;
 use crate::{Client, ClusterMetadata};
 use klamm_base::ErrorCode;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::metadata::links::Link;
 use klamm_network::connection::ClientError;
 use klamm_protocol::links::{Note, note};
@@ -96,7 +95,7 @@ impl Inventory {
     ) -> Result<(), ClientError> {
         let mut unlisted = Vec::from_iter(self.replicas.topics());
         unlisted.retain(|it| !self.metadata.topics.contains_key(*it) && is_selected(it));
-        unlisted.cold_sort();
+        unlisted.sort();
         // Others were created or deleted a moment ago.
         for name in denied_topics(source, &unlisted).await? {
             let text = format!(
@@ -180,7 +179,7 @@ fn by_example(patterns: &[String]) -> BTreeMap<String, &str> {
     patterns
         .iter()
         .flat_map(|pattern| examples(pattern).map(|it| (it, pattern.as_str())))
-        .cold_collect()
+        .collect()
 }
 
 async fn uncovered_topics(source: &Client, patterns: &[String]) -> Result<Vec<Note>, ClientError> {

@@ -11,7 +11,6 @@ use crate::metadata::Topic;
 use crate::offsets::{IsolationLevel, OffsetSpec};
 use crate::{Client, ClusterMetadata};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::access::AclOperation;
 use klamm_base::metadata::links::Link;
@@ -124,6 +123,6 @@ impl Client {
                 Rights(topic.topic_authorized_operations),
             ))
         });
-        Ok(rights.cold_collect())
+        Ok(rights.collect())
     }
 }

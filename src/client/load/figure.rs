@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::process::Usage;
 use super::series::Series;
-use klamm_base::cold::{ColdCollect, ColdSort};
 
 /// A number with its name in JSON and in tables, unit last.
 #[derive(Clone, Debug, PartialEq)]
@@ -158,7 +157,7 @@ impl Spread {
     /// `None` without values.
     pub fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
-        sorted.cold_sort_by(f64::total_cmp);
+        sorted.sort_by(f64::total_cmp);
         let (min, max) = (*sorted.first()?, *sorted.last()?);
         let upper = sorted[sorted.len() / 2];
         let median = if sorted.len() % 2 == 1 {
@@ -182,7 +181,7 @@ pub fn spreads(rounds: &[Figure]) -> BTreeMap<String, Spread> {
     values
         .into_iter()
         .filter_map(|(key, values)| Some((key, Spread::of(&values)?)))
-        .cold_collect()
+        .collect()
 }
 
 /// The median of `other ÷ base` by round, because disturbances within a round affect both brokers.

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use crate::log_dirs::{Dir, Replica};
-use klamm_base::cold::{ColdCollect, ColdSort};
 
 /// Directories count as even if their shares differ by less than this part of the larger one.
 const TOLERANCE: f64 = 0.05;
@@ -69,7 +68,7 @@ impl Load {
 fn futures(dirs: &[Dir]) -> BTreeMap<(&str, i32), (usize, &Replica)> {
     let all = each_replica(dirs).filter(|(_, replica)| replica.future);
     all.map(|(at, it)| ((&*it.topic, it.partition), (at, it)))
-        .cold_collect()
+        .collect()
 }
 
 fn each_replica(dirs: &[Dir]) -> impl Iterator<Item = (usize, &Replica)> {
@@ -125,7 +124,7 @@ impl<'a> Layout<'a> {
         let mut chosen = Vec::from_iter(0..self.replicas.len());
         chosen.retain(|n| is_chosen(self.replicas[*n].replica, self.replicas[*n].from));
         // The small ones then even out what the large ones have left.
-        chosen.cold_sort_by_key(|n| -self.replicas[*n].replica.size_bytes);
+        chosen.sort_by_key(|n| -self.replicas[*n].replica.size_bytes);
         for n in chosen {
             let Placed { replica, from, .. } = self.replicas[n];
             let running = Some(self.replicas[n].to).filter(|running| *running != from);
@@ -157,7 +156,7 @@ impl<'a> Layout<'a> {
         }
         loop {
             let mut fullest = Vec::from_iter(0..self.dirs.len());
-            fullest.cold_sort_by(|a, b| self.loads[*b].share().total_cmp(&self.loads[*a].share()));
+            fullest.sort_by(|a, b| self.loads[*b].share().total_cmp(&self.loads[*a].share()));
             let step = |from: &usize| Some((*from, self.best_step(*from, &movable[*from])?));
             let Some((from, (entry, to))) = fullest.iter().find_map(step) else {
                 return self.moves();
@@ -235,7 +234,7 @@ impl<'a> Layout<'a> {
             to: self.dirs[placed.to].log_dir.clone(),
             size_bytes: placed.replica.size_bytes,
         }));
-        moves.cold_sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        moves.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         moves
     }
 }
@@ -254,7 +253,7 @@ pub fn progress<'a>(moves: &'a [LogMove], dirs: &[Dir]) -> Progress<'a> {
     let present = each_replica(dirs).filter(|(_, replica)| !replica.future);
     let present = present
         .map(|(at, it)| ((&*it.topic, it.partition), (at, it)))
-        .cold_collect::<BTreeMap<_, _>>();
+        .collect::<BTreeMap<_, _>>();
     let (futures, mut progress) = (futures(dirs), Progress::default());
     for planned in moves {
         let name = (&*planned.topic, planned.partition);

@@ -14,7 +14,6 @@ use crate::cluster::{Client, Topics};
 use crate::log_dirs::{Dir, dirs_of};
 use crate::reassignments::Reassignment;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::Roles;
 use klamm_base::tasks::join_all;
@@ -176,5 +175,5 @@ fn waiting(state: &BalanceResponse) -> Moving {
             reassignment,
         )
     });
-    moves.cold_collect()
+    moves.collect()
 }

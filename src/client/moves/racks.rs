@@ -7,7 +7,6 @@ use serde::Serialize;
 use super::error::MoveError;
 use super::planned::Planned;
 use crate::words::{list, plural};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_protocol::balance::BalancedNode;
 
@@ -22,14 +21,10 @@ pub struct RackLoss {
 impl RackLoss {
     /// `leaving` are the nodes that leave with these moves.
     pub(super) fn of(nodes: &[BalancedNode], leaving: &[BrokerId], moves: &[Planned]) -> Self {
-        let by_id: BTreeMap<BrokerId, Option<&str>> = nodes
-            .iter()
-            .map(|it| (it.id, it.rack.as_deref()))
-            .cold_collect();
+        let by_id: BTreeMap<BrokerId, Option<&str>> =
+            nodes.iter().map(|it| (it.id, it.rack.as_deref())).collect();
         let racks_of = |ids: &[BrokerId]| -> BTreeSet<Option<&str>> {
-            ids.iter()
-                .filter_map(|id| by_id.get(id).copied())
-                .cold_collect()
+            ids.iter().filter_map(|id| by_id.get(id).copied()).collect()
         };
         let stays = |node: &&BalancedNode| {
             node.holds_partitions && !node.is_leaving && !leaving.contains(&node.id)

@@ -9,7 +9,6 @@ use super::facts::{Entry, Facts};
 use super::planned::Planned;
 use super::racks::RackLoss;
 use crate::words::plural;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::planner::{Goal, Node, Partition, plan};
 use klamm_protocol::balance::BalancedNode;
@@ -58,7 +57,9 @@ impl Facts {
         };
         let nodes: Vec<Node> = self.nodes.iter().map(node).collect();
         let (entries, partitions) = self.partitions(raise);
-        let mut changes = plan(&nodes, &partitions, Goal::Even).cold_collect::<BTreeMap<_, _>>();
+        let mut changes = plan(&nodes, &partitions, Goal::Even)
+            .into_iter()
+            .collect::<BTreeMap<_, _>>();
         let mut loads: BTreeMap<BrokerId, [Load; 2]> = BTreeMap::new();
         let topics = self.metadata.topics.values();
         let mut plan = Plan {

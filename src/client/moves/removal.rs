@@ -23,7 +23,6 @@ use crate::configs::{ConfigChange, ConfigResource};
 use crate::metadata::ClusterMetadata;
 use crate::words::list;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::balance::{Action, BalancedNode};
@@ -186,7 +185,7 @@ impl Client {
             .start_moves(removal.level, Action::Remove, rate, moves)
             .await?;
         if removal.plan.moves.is_empty() {
-            let reduced: BTreeSet<&str> = moves.iter().map(|it| it.topic.as_str()).cold_collect();
+            let reduced: BTreeSet<&str> = moves.iter().map(|it| it.topic.as_str()).collect();
             for topic in reduced {
                 self.forget_min_isr(topic).await?;
             }

@@ -8,7 +8,6 @@ use super::facts::{Entry, Facts};
 use super::planned::Planned;
 use super::racks::RackLoss;
 use crate::words::{list, plural, size};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::Replicas;
 use klamm_base::planner::{Goal, Node, Partition, plan};
@@ -65,7 +64,7 @@ impl Facts {
     ) -> Result<Plan, MoveError> {
         let entries = self.entries();
         let is_chosen = |entry: &Entry<'_>| topics.contains(entry.topic.name.as_str());
-        let registered: BTreeSet<BrokerId> = self.nodes.iter().map(|node| node.id).cold_collect();
+        let registered: BTreeSet<BrokerId> = self.nodes.iter().map(|node| node.id).collect();
         let needs_move = |entry: &Entry<'_>| {
             entry.target.len() != factor || entry.target.iter().any(|id| !registered.contains(id))
         };
@@ -255,13 +254,13 @@ impl Facts {
             .iter()
             .filter(|it| it.holds_partitions)
             .map(|it| it.id)
-            .cold_collect();
+            .collect();
         let active: BTreeSet<BrokerId> = self
             .nodes
             .iter()
             .filter(|it| it.is_active)
             .map(|it| it.id)
-            .cold_collect();
+            .collect();
         let input = entries.iter().map(|entry| {
             let factor = factor_of(entry);
             let ids = || entry.target.iter().copied();

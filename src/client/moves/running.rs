@@ -11,7 +11,6 @@ use super::planned::{Planned, rate_of};
 use crate::cluster::{Client, Topics};
 use crate::words::{list, plural, size};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_network::connection::ClientError;
 use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, MAX_MOVES};
@@ -87,11 +86,8 @@ impl Client {
         under_way: &[Planned],
         mut tell: impl FnMut(&str),
     ) -> Result<(), MoveError> {
-        let names: BTreeSet<TopicPartition> = moves
-            .iter()
-            .chain(under_way)
-            .map(Planned::name)
-            .cold_collect();
+        let names: BTreeSet<TopicPartition> =
+            moves.iter().chain(under_way).map(Planned::name).collect();
         let mut request = BalanceRequest::of(Action::Describe);
         if names.len() <= MAX_MOVES {
             request.moves = moves

@@ -12,7 +12,6 @@ use super::delivery::Delivered;
 use super::options::Acks;
 use crate::cluster::{Client, topic_name};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, NO_LEADER, ProducerEpoch, ProducerId, TopicId};
 use klamm_network::connection::ClientError;
 use klamm_network::connection::error_explanation::OWN_TOPIC;
@@ -90,7 +89,7 @@ pub(super) async fn produce(
         return Ok(batches
             .iter()
             .map(|batch| (batch.partition, Ok(unknown)))
-            .cold_collect());
+            .collect());
     }
     let response = connection.send_waiting(&request, version, wait).await?;
     let rows = response
@@ -120,5 +119,5 @@ pub(super) async fn produce(
                 ))
             }
         };
-    Ok(rows.map(|row| (row.index, result(&row))).cold_collect())
+    Ok(rows.map(|row| (row.index, result(&row))).collect())
 }

@@ -25,7 +25,6 @@ use crate::cluster::Client;
 use crate::metadata::Topic;
 use crate::retry;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, NO_LEADER};
 use klamm_base::time::{Clock, Mono};
 use klamm_network::connection::ClientError;
@@ -322,7 +321,7 @@ impl Leaders {
             .partitions
             .iter()
             .filter_map(|p| p.leader.map(|leader| (p.partition, leader)))
-            .cold_collect();
+            .collect();
         let led = by_partition.keys().copied();
         let available = if by_partition.is_empty() {
             (0..topic.partitions.len() as i32).collect()

@@ -8,7 +8,6 @@ use bytes::Bytes;
 
 use super::escapes::escaped;
 use crate::times;
-use klamm_base::cold::ColdSort;
 use klamm_base::visible::is_hidden;
 use klamm_protocol::record::owned::Record;
 
@@ -105,7 +104,7 @@ impl RecordFormat {
     pub fn of_fields(fields: &[Field]) -> Self {
         let mut fields = fields.to_vec();
         fields.push(Field::Value);
-        fields.cold_sort();
+        fields.sort();
         fields.dedup();
         let mut pieces = Vec::new();
         for field in fields {

@@ -8,7 +8,6 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::bounds::Bounds;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_protocol::record::owned::Record;
 
@@ -50,7 +49,7 @@ impl Latest {
         let partitions = bounds
             .iter()
             .map(|(partition, bounds)| (partition.clone(), tail(bounds)))
-            .cold_collect();
+            .collect();
         Self {
             count: count as usize,
             partitions,
@@ -92,9 +91,7 @@ impl Latest {
                 .map(move |record| (partition.clone(), record))
         };
         let mut kept: Vec<_> = self.partitions.into_iter().flat_map(of).collect();
-        kept.cold_sort_by(|(p, a), (q, b)| {
-            (a.timestamp, p, a.offset).cmp(&(b.timestamp, q, b.offset))
-        });
+        kept.sort_by(|(p, a), (q, b)| (a.timestamp, p, a.offset).cmp(&(b.timestamp, q, b.offset)));
         let first = kept.len().saturating_sub(self.count);
         kept.into_iter().skip(first)
     }

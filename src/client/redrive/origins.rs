@@ -10,7 +10,6 @@ use crate::offsets::IsolationLevel;
 use crate::producer::partition_for_key;
 use crate::{Client, Consumer};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicId, TopicPartition};
 use klamm_base::metadata::uuid64;
 use klamm_network::connection::ClientError;
@@ -72,7 +71,7 @@ impl Origins {
         for name in starts
             .into_keys()
             .map(|it| it.topic)
-            .cold_collect::<BTreeSet<_>>()
+            .collect::<BTreeSet<_>>()
         {
             let topic = client.topic(&name, false).await?;
             topics.insert(name, (topic.id, topic.partitions.len() as i32));

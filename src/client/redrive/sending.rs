@@ -13,7 +13,6 @@ use crate::producer::accumulator::NewRecord;
 use crate::producer::{Identity, ProducerOptions, init_producer_id};
 use crate::{Client, Producer};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{ProducerEpoch, ProducerId, TopicPartition};
 use klamm_base::tasks::join_all;
 use klamm_base::time::Clock;
@@ -78,11 +77,7 @@ impl Sender {
             batches.entry(&job.to).or_default().push(job);
         }
         let mut topics = BTreeMap::new();
-        for name in batches
-            .keys()
-            .map(|it| &*it.topic)
-            .cold_collect::<BTreeSet<_>>()
-        {
+        for name in batches.keys().map(|it| &*it.topic).collect::<BTreeSet<_>>() {
             topics.insert(name, self.client.topic(name, false).await);
         }
         let is_repeated = producer.is_some() && producer != self.last;
@@ -100,7 +95,7 @@ impl Sender {
             }
             result
         });
-        let results: BTreeMap<_, _> = batches.keys().zip(join_all(sending).await).cold_collect();
+        let results: BTreeMap<_, _> = batches.keys().zip(join_all(sending).await).collect();
         jobs.iter().map(|job| results[&&job.to].clone()).collect()
     }
 

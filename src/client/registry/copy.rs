@@ -10,7 +10,6 @@ use serde_json::{Map, Value, json};
 
 use super::calls::{config_path, encoded, if_shown, optional};
 use super::{Registered, Registry, RegistryError};
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::tasks::try_join_all;
 use klamm_schema::contexts::context_of;
 
@@ -70,7 +69,11 @@ pub struct Copied {
 
 impl Registry {
     pub async fn contents(&self) -> Result<Contents> {
-        let mut subjects = self.subjects(true).await?.cold_collect::<BTreeSet<_>>();
+        let mut subjects = self
+            .subjects(true)
+            .await?
+            .into_iter()
+            .collect::<BTreeSet<_>>();
         // Some registries list other contexts only with this prefix, and some take it literally.
         let of_contexts: Option<Vec<String>> = if_shown(
             self.get("/subjects?deleted=true&subjectPrefix=%3A*%3A")
@@ -106,9 +109,8 @@ impl Registry {
         let mut asked: BTreeSet<i64> = (contents.versions.keys())
             .filter_map(|it| contents.id_of(it))
             .chain([0])
-            .cold_collect();
-        let mut candidates: BTreeSet<i64> =
-            asked.iter().flat_map(|id| neighbors(*id)).cold_collect();
+            .collect();
+        let mut candidates: BTreeSet<i64> = asked.iter().flat_map(|id| neighbors(*id)).collect();
         let (mut unlisted, listed) = (Unlisted::default(), asked.len());
         while let Some(id) = candidates.pop_last() {
             if !asked.insert(id) {
@@ -206,7 +208,7 @@ impl Registry {
             !(failed.contains_key(it) || is_known(it) && own.soft_deleted.contains(it))
         });
         // A schema usually has a higher id than those that it refers to.
-        deleted.cold_sort_by_key(|it| source.id_of(it));
+        deleted.sort_by_key(|it| source.id_of(it));
         for (subject, number) in deleted.into_iter().rev() {
             let refusal = refusal(optional(self.delete(subject, Some(*number), false).await))?;
             copied.failures.extend(refusal.map(|why| {
@@ -305,7 +307,7 @@ impl Registry {
         source: &Contents,
         mut left: Vec<&'a Name>,
     ) -> Result<BTreeMap<&'a Name, String>> {
-        left.cold_sort_by_key(|it| source.id_of(it));
+        left.sort_by_key(|it| source.id_of(it));
         loop {
             let mut failed = BTreeMap::new();
             for name in &left {

@@ -6,7 +6,6 @@ use serde::Serialize;
 
 use crate::times::shown;
 use crate::words::{list, plural};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::uuid64;
 use klamm_protocol::restores::{RestoreTopicRequest, RestoreTopicResponse, Scope};
@@ -87,7 +86,7 @@ impl<'a> Report<'a> {
                 .configs
                 .iter()
                 .map(|it| (&*it.key, &*it.value))
-                .cold_collect(),
+                .collect(),
             expired_before: begun.expired_before_ms,
             exceeds_retention_bytes: begun.exceeds_retention_bytes,
             other_deletions: &begun.other_deletions_ms,

@@ -12,7 +12,6 @@ use crate::coordinator::Coordinated;
 use crate::group::group_id;
 use crate::name::NameOrPattern;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::uuid64;
 use klamm_base::time::millis;
@@ -81,7 +80,7 @@ impl Member {
         let topics = assignment.topic_partitions.iter();
         self.assigned = topics
             .flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_id, *it)))
-            .cold_collect();
+            .collect();
         Ok(true)
     }
 

@@ -10,7 +10,6 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::consumer::DECOMPRESSED_LIMIT;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{TopicId, TopicPartition};
 use klamm_base::time::millis;
 use klamm_network::connection::{ClientError, Connection};
@@ -201,7 +200,7 @@ impl Jobs {
         part: &FetchedPartition,
     ) -> Result<Self, ClientError> {
         let mut acquired = part.acquired_records.clone();
-        acquired.cold_sort_by_key(|it| it.first_offset);
+        acquired.sort_by_key(|it| it.first_offset);
         let damaged = |reason: String| ClientError::Records {
             partition: partition.clone(),
             reason,

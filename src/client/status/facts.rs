@@ -19,7 +19,6 @@ use crate::nodes::Answer;
 use crate::registered::Registered;
 use crate::{Client, ClusterMetadata};
 use klamm_base::ErrorCode;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicPartition};
 use klamm_base::metadata::{Roles, is_under_replicated};
@@ -175,7 +174,7 @@ impl Facts {
             .map(|described| {
                 let all = described.current_voters.iter().chain(&described.observers);
                 all.map(|member| member.replica_id.0)
-                    .cold_collect::<BTreeSet<_>>()
+                    .collect::<BTreeSet<_>>()
             });
         if described.is_some() {
             client.add_reassignments(&mut metadata).await;
@@ -207,12 +206,12 @@ impl Facts {
         };
         Ok(Self {
             cluster_id: metadata.cluster_id.clone(),
-            nodes: nodes.map(node).cold_collect(),
+            nodes: nodes.map(node).collect(),
             quorum,
             hides_topics,
             drained,
             leaving,
-            min_isr_of_one: of_one.map(|(topic, _)| topic.clone()).cold_collect(),
+            min_isr_of_one: of_one.map(|(topic, _)| topic.clone()).collect(),
             throttles,
             move_rate,
             arriving: arriving(&metadata),
@@ -273,8 +272,8 @@ impl Quorum {
         let id = |voter: &ReplicaState| voter.replica_id.0;
         Some(Self {
             leader: described.leader_id.0,
-            voters: voters.iter().map(id).cold_collect(),
-            live: voters.iter().filter(is_live).map(id).cold_collect(),
+            voters: voters.iter().map(id).collect(),
+            live: voters.iter().filter(is_live).map(id).collect(),
         })
     }
 }
@@ -323,7 +322,7 @@ impl Report {
             && let Ok(Ok(dirs)) = timeout(PATIENCE, dirs_of(client, id, None)).await
         {
             report.is_cordoned = !dirs.is_empty() && dirs.iter().all(|dir| dir.cordoned);
-            report.sizes = Some(dirs.iter().flat_map(Dir::replicas).cold_collect());
+            report.sizes = Some(dirs.iter().flat_map(Dir::replicas).collect());
         }
         report
     }
@@ -341,7 +340,7 @@ pub async fn waiting_nodes(client: &Client) -> Option<Vec<DescribeNodeResponse>>
             _ => return None,
         }
     }
-    waiting.cold_sort_by_key(|node| node.node_id);
+    waiting.sort_by_key(|node| node.node_id);
     (!waiting.is_empty()).then_some(waiting)
 }
 

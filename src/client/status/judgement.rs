@@ -12,7 +12,6 @@ use super::warnings::{self, Warning, warning_kind};
 use crate::bucket::Backup;
 use crate::configs::ConfigSource;
 use crate::words::{list, named_nodes, plural, size};
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
@@ -412,7 +411,7 @@ fn awaited(facts: &Facts) -> BTreeSet<BrokerId> {
     let offline = facts.partitions.iter().filter(|p| p.leader.is_none());
     let is_stopped = |id: &BrokerId| facts.nodes.get(id).is_none_or(|node| !node.answers);
     let replicas = offline.flat_map(last_in_sync).copied();
-    replicas.filter(is_stopped).cold_collect()
+    replicas.filter(is_stopped).collect()
 }
 
 /// The replicas that may have all records of a partition without a leader.
@@ -582,7 +581,7 @@ fn wait_for_replicas(facts: &Facts) -> String {
 fn step_towards_replicas(facts: &Facts) -> Option<String> {
     let is_few = |p: &&Replicated| !p.internal && p.replication_factor < SAFE_REPLICAS;
     let few = facts.partitions.iter().filter(is_few);
-    let few: BTreeSet<&str> = few.map(|p| &*p.name.topic).cold_collect();
+    let few: BTreeSet<&str> = few.map(|p| &*p.name.topic).collect();
     let raise = format!("`klamm cluster rebalance --raise {SAFE_REPLICAS}`");
     let condition = if few.is_empty() {
         String::new()

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::configs::{ConfigResource, ConfigSource};
 use crate::metadata::Partition;
 use crate::{Client, ClusterMetadata};
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::throttled_replicas::ThrottledReplicas;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::tasks::join_all;
@@ -64,7 +63,7 @@ pub(super) async fn collect(
     if copied.is_empty() {
         return Vec::new();
     }
-    let topics: BTreeSet<&str> = copied.iter().map(|(topic, ..)| *topic).cold_collect();
+    let topics: BTreeSet<&str> = copied.iter().map(|(topic, ..)| *topic).collect();
     let entries = client
         .describe_key(side.replicas_key(), topics.into_iter())
         .await;

@@ -9,7 +9,6 @@ use serde::Serialize;
 
 use super::facts::{Facts, Quorum, Replicated};
 use crate::words::plural;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
@@ -137,17 +136,17 @@ fn in_too_few_racks(facts: &Facts) -> Vec<String> {
         .filter(|(_, node)| node.roles != Roles::Controller);
     let racks = hosts
         .map(|(id, _)| rack_of(id))
-        .cold_collect::<BTreeSet<_>>()
+        .collect::<BTreeSet<_>>()
         .len();
     if racks < 2 {
         return Vec::new();
     }
     let is_crowded = |p: &&Replicated| {
-        let used: BTreeSet<_> = p.replicas.iter().map(rack_of).cold_collect();
+        let used: BTreeSet<_> = p.replicas.iter().map(rack_of).collect();
         used.len() < racks.min(p.replicas.len())
     };
     let crowded = facts.partitions.iter().filter(is_crowded);
-    let topics: BTreeSet<&str> = crowded.map(|p| &*p.name.topic).cold_collect();
+    let topics: BTreeSet<&str> = crowded.map(|p| &*p.name.topic).collect();
     topics.into_iter().map(str::to_owned).collect()
 }
 

@@ -7,7 +7,6 @@ use super::hex;
 use super::json::{self, Path};
 use super::number::Comparison;
 use super::text::{Scratch, Text, unescaped};
-use klamm_base::cold::ColdSort;
 use klamm_protocol::record::records::Headers;
 
 /// One condition. Each also finds what the pages show in place of the stored bytes.
@@ -67,7 +66,7 @@ impl Filter {
     pub fn new(searches: impl IntoIterator<Item = Search>) -> Option<Self> {
         let mut conditions: Vec<_> = searches.into_iter().map(Condition::new).collect();
         // Keys and headers are the cheapest to compare.
-        conditions.cold_sort_by_key(|it| matches!(it, Condition::Text(..) | Condition::Field(..)));
+        conditions.sort_by_key(|it| matches!(it, Condition::Text(..) | Condition::Field(..)));
         (!conditions.is_empty()).then_some(Self { conditions })
     }
 

@@ -12,7 +12,6 @@ use std::ops::Range;
 
 use serde::Deserialize;
 
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::{Offset, TimestampMs};
 
 /// The first fetch of a partition is small, because most pages need only a few of its records.
@@ -117,7 +116,7 @@ impl Page {
         };
         Self {
             order,
-            lanes: spans.iter().map(lane).cold_collect(),
+            lanes: spans.iter().map(lane).collect(),
             held: BTreeMap::new(),
             room: limit,
         }
@@ -145,7 +144,7 @@ impl Page {
     /// The lanes to read next. None if the page is complete.
     pub fn next_lanes(&self, most: usize) -> Vec<Lane> {
         let mut open: Vec<_> = self.open_lanes().collect();
-        open.cold_sort_by_key(|lane| lane.place(self.order));
+        open.sort_by_key(|lane| lane.place(self.order));
         open.into_iter().take(most).cloned().collect()
     }
 
@@ -199,7 +198,7 @@ impl Page {
             .lanes
             .iter()
             .map(|(id, it)| (*id, it.unread.clone()))
-            .cold_collect();
+            .collect();
         for (place, turned) in self.held.keys().rev() {
             let range = rest
                 .get_mut(&self.partition_at(*place))

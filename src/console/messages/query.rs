@@ -8,7 +8,6 @@ use serde::de::IgnoredAny;
 use super::binary::Binary;
 use super::filter::Search;
 use super::page::{Order, Span};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_client::Client;
 use klamm_client::bounds::{known_bounds, offsets_at};
@@ -119,7 +118,7 @@ impl Query {
         let cursor = self.cursor.as_ref().map(|all| {
             all.iter()
                 .map(|it| (it.0, (it.1, it.2)))
-                .cold_collect::<BTreeMap<_, _>>()
+                .collect::<BTreeMap<_, _>>()
         });
         let mut extent = Extent {
             spans: Vec::new(),

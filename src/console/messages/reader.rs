@@ -17,7 +17,6 @@ use super::query::{Extent, Query};
 use super::scan::{Chunk, Scan, Scanner};
 use crate::state::Console;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{TimestampMs, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_client::Client;
@@ -163,7 +162,7 @@ impl Reader {
                 return Err(error.into());
             }
         }
-        scans.cold_sort_by_key(|it| it.lane.partition);
+        scans.sort_by_key(|it| it.lane.partition);
         self.bytes += scans.iter().map(|it| it.bytes).sum::<usize>();
         self.page
             .add(scans.into_iter().map(|it| (it.lane, it.found)).collect());

@@ -10,7 +10,6 @@ use std::io::Write;
 use memchr::memmem::Finder;
 
 use super::json;
-use klamm_base::cold::ColdSort;
 
 /// The characters of JSON around which white space has no meaning.
 const MARKS: &[u8] = b"{}[],:";
@@ -171,7 +170,7 @@ fn pieces(text: &[u8]) -> Vec<&[u8]> {
         byte.is_ascii_whitespace() || MARKS.contains(byte) && !is_inner_colon
     };
     let mut pieces: Vec<_> = text.split(is_gap).filter(|it| !it.is_empty()).collect();
-    pieces.cold_sort_by_key(|it| Reverse(it.len()));
+    pieces.sort_by_key(|it| Reverse(it.len()));
     pieces.truncate(PIECES_MAX);
     pieces
 }

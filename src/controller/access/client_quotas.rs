@@ -9,7 +9,6 @@ use crate::decision::{MAX_RECORDS_PER_USER_OP, code_and_text};
 use crate::{Controller, Decision};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::metadata::access::{QuotaEntity, QuotaLimit};
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
 use klamm_network::quota::{self, entity};
@@ -29,7 +28,7 @@ impl Controller {
         let entities: Vec<_> = entities.collect();
         let mut seen = HashSet::new();
         let valid = entities.iter().filter_map(|entity| entity.as_ref().ok());
-        let repeated: BTreeSet<_> = valid.filter(|entity| !seen.insert(*entity)).cold_collect();
+        let repeated: BTreeSet<_> = valid.filter(|entity| !seen.insert(*entity)).collect();
         let mut records = Vec::new();
         let mut results: Vec<Result<(), ApiError>> = Vec::new();
         for (entry, entity) in request.entries.iter().zip(&entities) {

@@ -5,7 +5,6 @@ use super::load::Load;
 use super::stage::Queued;
 use crate::Controller;
 use crate::balance_notes::{move_record, note_assignment, state_record};
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::balance::{MoveCause, PlannedMove};
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
@@ -65,7 +64,7 @@ fn planned(draft: &MetadataImage, asked: &RequestedMove, cause: MoveCause) -> Pl
         // A reassignment reorders the replicas. Only its planned move knows the former order.
         let earlier = draft.balance().moves().get(&key);
         if let Some(earlier) = earlier.filter(|_| partition.is_reassigning()) {
-            (planned.before).cold_sort_by_key(|id| earlier.before.iter().position(|it| it == id));
+            (planned.before).sort_by_key(|id| earlier.before.iter().position(|it| it == id));
         }
     }
     planned

@@ -18,7 +18,6 @@ use crate::balance_notes::{note_registration, note_removal};
 use crate::decision::{Decision, code_and_text};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{
     BrokerRegistration, Endpoint, METADATA_VERSION, MetadataImage, MetadataRecord, Roles,
@@ -287,7 +286,7 @@ fn check_features(
                 },
             )
         })
-        .cold_collect();
+        .collect();
     if !features.contains_key(METADATA_VERSION) {
         return Err(ApiError::new(
             ErrorCode::InvalidRegistration,

@@ -27,7 +27,6 @@ use crate::topics::mirrors::check_no_mirror;
 use crate::{Controller, MIN_INSYNC_REPLICAS, overrides};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::alter::{self, Alteration, Change, Op};
 use klamm_base::config::copied_keys::is_copied;
 use klamm_base::config::{Overrides, Refused, Resource, Settings, TopicConfig, uploads};
@@ -321,5 +320,5 @@ fn check_exists(draft: &MetadataImage, kind: ResourceType, name: &str) -> Result
 fn duplicates<'a>(names: &[(i8, &'a StrBytes)]) -> BTreeSet<(i8, &'a StrBytes)> {
     let mut seen = BTreeSet::new();
     let repeated = names.iter().filter(|name| !seen.insert(**name));
-    repeated.copied().cold_collect()
+    repeated.copied().collect()
 }

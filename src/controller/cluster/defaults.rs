@@ -7,7 +7,6 @@ use crate::decision::Decision;
 use crate::{Controller, overrides};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::agreed::{Difference, NodeValues, agreed_overrides, without_replaced};
 use klamm_base::config::problem::Problem;
 use klamm_base::config::{Overrides, Settings};
@@ -131,7 +130,7 @@ impl Controller {
         let values = values.map(|it| (it.key.to_string(), it.value.to_string()));
         let defaults = Arc::new(NodeDefaults {
             broker_id,
-            values: values.cold_collect(),
+            values: values.collect(),
         });
         let mut records = Vec::new();
         if before.is_none_or(|(_, before)| *before != defaults) {

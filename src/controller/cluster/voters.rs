@@ -12,7 +12,6 @@ use crate::decision::Decision;
 use crate::quorum::{QuorumDescription, Rules, VoterKey, outcome};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::balance::BalanceRecord;
 use klamm_base::metadata::{
@@ -64,7 +63,7 @@ impl Controller {
         let rules = Rules {
             count: self.config.cluster.cluster_voters as usize,
             timeout: Duration::from_millis(self.config.cluster.cluster_voter_timeout_ms as u64),
-            nodes: nodes.map(|(id, node)| (*id, node.clone())).cold_collect(),
+            nodes: nodes.map(|(id, node)| (*id, node.clone())).collect(),
             stopped: self.voter_news.stopped.clone(),
         };
         let retired = image.balance().state().retired.iter();
@@ -88,7 +87,7 @@ impl Controller {
             .ok()
             .and_then(Voting::from_code);
         let voting = voting.ok_or_else(|| invalid("The kind of the change is unknown.".into()))?;
-        let current: BTreeSet<VoterKey> = quorum.voters.iter().map(|(key, _)| *key).cold_collect();
+        let current: BTreeSet<VoterKey> = quorum.voters.iter().map(|(key, _)| *key).collect();
         let node = find(draft, quorum, request, voting)?;
         let id = node.id;
         if request.must_change {

@@ -14,7 +14,6 @@ use crate::decision::MAX_RECORDS_PER_USER_OP;
 use crate::topics::create_topics::{NewNames, check_name};
 use crate::{Controller, overrides};
 use klamm_base::ApiError;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::copied_keys::is_copied;
 use klamm_base::config::{Overrides, Resource, TopicConfig, alter};
 use klamm_base::ids::TimestampMs;
@@ -271,7 +270,7 @@ fn copied_values(asked: &MirrorChange) -> Option<Overrides> {
     Some(
         settings
             .map(|it| (it.key.clone(), it.value.clone()))
-            .cold_collect(),
+            .collect(),
     )
 }
 

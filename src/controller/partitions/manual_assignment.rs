@@ -2,7 +2,6 @@
 
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{MetadataImage, Replicas};
 
@@ -23,7 +22,7 @@ pub(crate) fn check_manual_assignment(
         return refuse("an empty replica list.".into());
     }
     let mut sorted = Replicas::from_slice(replicas);
-    sorted.cold_sort();
+    sorted.sort();
     let mut previous = None;
     for id in &sorted {
         if draft.broker(*id).is_none() {

@@ -29,7 +29,6 @@ use crate::decision::{Decision, code_and_text};
 use crate::partitions::manual_assignment::{check_manual_assignment, check_uncordoned};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{
     MetadataImage, MetadataRecord, PartitionRegistration, Replicas, TopicImage,
@@ -184,7 +183,7 @@ fn start(
     };
     let mut removing = without(&partition.replicas, target);
     removing.retain(|id| is_needed(id));
-    removing.cold_sort();
+    removing.sort();
     let mut replicas = Replicas::from_slice(target);
     replicas.extend_from_slice(&removing);
     let adding = without(&replicas, &original);
@@ -209,7 +208,7 @@ fn cancel(
     }
     let adding = partition.adding();
     let mut replicas = without(&partition.replicas, adding);
-    replicas.cold_sort_by_key(|id| order.iter().position(|it| it == id));
+    replicas.sort_by_key(|id| order.iter().position(|it| it == id));
     let mut isr = without(&partition.isr, adding);
     let is_complete = |id: &BrokerId| partition.isr.contains(id) || partition.elr().contains(id);
     // Only the new replicas have all committed records.

@@ -15,7 +15,6 @@ use super::error::{QuorumError, stopped};
 use super::port::QuorumPort;
 use super::raft::{VoterKey, VoterNode};
 use super::shared::{Applicant, Shared};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::tasks::spawn_vital;
 use klamm_network::connection::Address;
@@ -79,9 +78,7 @@ async fn admit_together(shared: &Shared, applicants: Vec<Applicant>) {
     }
     let members = shared.members().into_iter();
     let mut ids = Ids {
-        members: members
-            .map(|(key, view)| (key, view.is_alive))
-            .cold_collect(),
+        members: members.map(|(key, view)| (key, view.is_alive)).collect(),
         highest_broker: shared.machine.image().brokers().keys().copied().max(),
     };
     let (membership, mut nodes, mut admitted) = (shared.membership(), BTreeMap::new(), Vec::new());

@@ -11,7 +11,6 @@ use std::time::Duration;
 use super::message::PreVoteRequest;
 use super::raft::{LogId, VoterKey};
 use super::timeouts::Timeouts;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::time::Mono;
 
@@ -317,7 +316,7 @@ impl Elections {
 
     /// The number of voters that may campaign before this one.
     fn turn(&self) -> u32 {
-        let others: BTreeSet<&VoterKey> = self.voters.iter().flatten().cold_collect();
+        let others: BTreeSet<&VoterKey> = self.voters.iter().flatten().collect();
         others
             .into_iter()
             .filter(|voter| **voter < self.own && Some(**voter) != self.leader)

@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::raft::VoterKey;
-use klamm_base::cold::ColdSort;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::BrokerId;
 use klamm_base::time::Mono;
@@ -48,7 +47,7 @@ impl Waits {
 /// answer.
 pub fn usual_delay(delays: &[Option<Duration>]) -> Option<Duration> {
     let mut known: Vec<Duration> = delays.iter().flatten().copied().collect();
-    known.cold_sort();
+    known.sort();
     known.get(delays.len() / 2).copied()
 }
 

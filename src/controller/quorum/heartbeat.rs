@@ -21,7 +21,6 @@ use super::message::{Heartbeat, LeaderNews, Request, Response};
 use super::port::QuorumPort;
 use super::raft::{Held, LogId, VoterKey};
 use super::shared::{Shared, State};
-use klamm_base::cold::ColdCollect;
 use klamm_base::tasks::spawn_vital;
 use klamm_base::time::Mono;
 
@@ -148,7 +147,7 @@ fn next_heartbeat(shared: &Shared, now: Mono) -> Heartbeat {
         let end = matched.get(voter).map_or(0, next_index);
         (*voter, end.min(committed_end))
     });
-    if state.held.follow(&Held(held.cold_collect()), log_end) {
+    if state.held.follow(&Held(held.collect()), log_end) {
         shared.held_changed.notify_one();
     }
     let own = shared.disks.state().delay;
@@ -216,7 +215,7 @@ async fn request_pre_votes(shared: &Shared) {
             state.lead.is_some(),
         )
     };
-    let others: BTreeSet<VoterKey> = voters.iter().flatten().copied().cold_collect();
+    let others: BTreeSet<VoterKey> = voters.iter().flatten().copied().collect();
     let others = others.into_iter().filter(|voter| *voter != shared.key);
     let asking = others.map(|voter| async move {
         let answer = shared.sender.send(voter, Request::PreVote(question)).await;

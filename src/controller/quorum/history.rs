@@ -10,7 +10,6 @@ use super::elections::is_majority;
 use super::log::format::next_index;
 use super::message::Witness;
 use super::raft::{Held, LogId, VoterKey};
-use klamm_base::cold::ColdCollect;
 
 /// Terms per generation. `klamm cluster recover` begins the next generation.
 const GENERATION: u64 = 1 << 40;
@@ -38,7 +37,7 @@ impl Held {
             let known = self.0.get(voter).copied().unwrap_or(0);
             (*voter, known.max(*held).min(end))
         });
-        let merged = Held(merged.cold_collect());
+        let merged = Held(merged.collect());
         std::mem::replace(self, merged) != *self
     }
 }
@@ -96,7 +95,7 @@ impl Poll {
         if !is_majority(voters, &self.granted) {
             return Verdict::Wait;
         }
-        let all: BTreeSet<VoterKey> = voters.iter().flatten().copied().cold_collect();
+        let all: BTreeSet<VoterKey> = voters.iter().flatten().copied().collect();
         if all.is_subset(&self.granted) {
             // No voter has a better log, whatever has happened.
             return Verdict::Campaign;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::elections::is_majority;
 use super::health::{DiskState, usual_delay};
 use super::raft::VoterKey;
-use klamm_base::cold::ColdCollect;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::time::Mono;
 
@@ -79,7 +78,7 @@ impl Lead {
         self.others = members
             .filter(|member| *member != self.own)
             .map(|member| (member, before.remove(&member).unwrap_or(new)))
-            .cold_collect();
+            .collect();
     }
 
     /// When the next heartbeat is due. A node alone needs none.
@@ -249,7 +248,7 @@ impl Lead {
     ) -> bool {
         let all = voters.iter().flatten();
         let following = all.filter(|voter| **voter == self.own || follows(self.answers(voter)));
-        is_majority(voters, &following.copied().cold_collect())
+        is_majority(voters, &following.copied().collect())
     }
 }
 

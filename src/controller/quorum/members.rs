@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use super::elections::is_majority;
 use super::raft::VoterKey;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{BrokerRegistration, Roles, Voting};
 use klamm_base::time::Mono;
@@ -115,12 +114,7 @@ impl Watch {
         let passed = last.map_or(Duration::ZERO, |last| now.since(last).min(LONGEST_LOOK));
         self.watched_for += passed;
         let is_alive = |key: &&VoterKey| members.get(key).is_some_and(|view| view.is_alive);
-        let alive = voters
-            .iter()
-            .flatten()
-            .filter(is_alive)
-            .copied()
-            .cold_collect();
+        let alive = voters.iter().flatten().filter(is_alive).copied().collect();
         // Without a majority, the cause is probably common to all nodes.
         let counted = match is_majority(voters, &alive) {
             true => passed,

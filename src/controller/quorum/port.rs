@@ -15,7 +15,6 @@ use super::members::{Rules, Watch};
 use super::message::{Envelope, Request};
 use super::raft::{VoterKey, VoterNode};
 use super::shared::Shared;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 use klamm_network::peer::Probe;
 
@@ -68,7 +67,7 @@ impl QuorumPort {
     /// The nodes that may lead, as far as this node knows.
     pub fn possible_leaders(&self) -> BTreeSet<BrokerId> {
         let voters = self.shared.voters().into_iter().flatten();
-        voters.map(|key| key.id).chain(self.leader()).cold_collect()
+        voters.map(|key| key.id).chain(self.leader()).collect()
     }
 
     /// Returns if a majority has confirmed a short time ago that this node leads.
@@ -118,7 +117,7 @@ impl QuorumPort {
     pub fn running_members(&self) -> BTreeSet<VoterKey> {
         let members = self.shared.candidates().into_iter();
         let running = members.filter(|(key, view)| view.is_alive && *key != self.shared.key);
-        running.map(|(key, _)| key).cold_collect()
+        running.map(|(key, _)| key).collect()
     }
 
     /// Whether the other nodes cannot connect to this one, so that it must not lead partitions.
@@ -243,7 +242,7 @@ impl QuorumPort {
         let removed: BTreeSet<VoterKey> = {
             let membership = shared.membership();
             let keys = membership.nodes().map(|(key, _)| *key);
-            keys.filter(|key| key.id == id).cold_collect()
+            keys.filter(|key| key.id == id).collect()
         };
         if removed.is_empty() {
             return Ok(());

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::raft::VoterKey;
-use klamm_base::cold::ColdCollect;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::BrokerId;
 
@@ -100,7 +99,7 @@ pub fn witnesses(
     voters: &[BTreeSet<VoterKey>],
     members: &[VoterKey],
 ) -> Vec<VoterKey> {
-    let voters: BTreeSet<&VoterKey> = voters.iter().flatten().cold_collect();
+    let voters: BTreeSet<&VoterKey> = voters.iter().flatten().collect();
     let others = members.iter().copied().filter(|key| key.id != own.id);
     let (mut witnesses, rest): (Vec<_>, Vec<_>) = others.partition(|key| voters.contains(key));
     let missing = WITNESSES.saturating_sub(witnesses.len());

@@ -27,7 +27,6 @@ use super::reachability::Reachability;
 use super::receiving::Receiving;
 use super::state_machine::StateMachine;
 use super::timeouts::Timeouts;
-use klamm_base::cold::ColdCollect;
 use klamm_base::concerns::Concern;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::BrokerId;
@@ -306,7 +305,7 @@ impl Shared {
         membership
             .nodes()
             .map(|(key, _)| (*key, view(key)))
-            .cold_collect()
+            .collect()
     }
 
     /// Changes the members and waits until that is committed.

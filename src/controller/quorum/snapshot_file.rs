@@ -16,7 +16,6 @@ use std::sync::Arc;
 use super::entry;
 use super::error::QuorumError;
 use super::raft::{LogId, SnapshotFile, SnapshotMeta, StoredMembership};
-use klamm_base::cold::ColdSort;
 use klamm_base::disk::{Disk, DiskFile, OpenMode};
 use klamm_base::metadata::snapshot::{self, SnapshotHeader, SnapshotLoader};
 use klamm_base::metadata::{DecodeError, MetadataImage, WireReader, WireWriter};
@@ -164,7 +163,7 @@ impl SnapshotDir {
             .filter(|e| e.name.ends_with(".snapshot"))
             .map(|e| self.dir.join(&e.name))
             .collect();
-        paths.cold_sort();
+        paths.sort();
         Ok(paths)
     }
 

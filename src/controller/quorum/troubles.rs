@@ -14,7 +14,6 @@ use super::message::Request;
 use super::port::QuorumPort;
 use super::raft::VoterKey;
 use super::shared::Shared;
-use klamm_base::cold::ColdCollect;
 use klamm_base::concerns::Concerns;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::tasks::spawn_vital;
@@ -116,7 +115,7 @@ fn report(shared: &Arc<Shared>, trouble: Trouble) {
     if shared.machine.image().klamm_version() < 1 {
         return;
     }
-    let mut voters: BTreeSet<VoterKey> = shared.voters().into_iter().flatten().cold_collect();
+    let mut voters: BTreeSet<VoterKey> = shared.voters().into_iter().flatten().collect();
     // A node in conflict may not know the current voters.
     voters.extend(shared.state.lock().contradicted_by);
     for voter in voters.into_iter().filter(|voter| *voter != shared.key) {

@@ -13,7 +13,6 @@ use super::lead::Answers;
 use super::members::{Members, Rules, is_demoted_early};
 use super::raft::{Membership, Meta, VoterKey};
 use super::shared::Shared;
-use klamm_base::cold::ColdCollect;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::events::{Event, Kind};
 use klamm_base::ids::BrokerId;
@@ -87,12 +86,7 @@ impl Shared {
             false => format!("The voters changed from {before:?} to {after:?}, because {cause}."),
         };
         let mut event = Event::new(Kind::VotersChanged, message);
-        event.nodes = Vec::from_iter(
-            before
-                .into_iter()
-                .chain(after)
-                .cold_collect::<BTreeSet<_>>(),
-        );
+        event.nodes = Vec::from_iter(before.into_iter().chain(after).collect::<BTreeSet<_>>());
         self.sender.links.record(event);
         Ok(())
     }
@@ -140,7 +134,7 @@ impl Shared {
             let alive = self.members().into_iter().filter(|(_, view)| view.is_alive);
             let keys = alive.map(|(key, _)| key);
             keys.filter(|key| *key == self.key || !is_idle(key))
-                .cold_collect()
+                .collect()
         })
     }
 

@@ -29,7 +29,6 @@ use crate::{Controller, MIN_INSYNC_REPLICAS};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::audit;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::config::describe::describe_topic;
 use klamm_base::config::replicas::{MinIsr, SAFE_REPLICAS};
 use klamm_base::config::{Overrides, alter};
@@ -176,7 +175,7 @@ impl Controller {
                     .with_config_source(d.source as i8)
             })
             .collect();
-        described.cold_sort_by(|a, b| a.name.cmp(&b.name));
+        described.sort_by(|a, b| a.name.cmp(&b.name));
         described
     }
 
@@ -251,7 +250,7 @@ pub(crate) fn registration(
         .filter(|id| draft.is_active(*id))
         .collect();
     // The first one leads.
-    isr.cold_sort_by_key(|id| draft.balance().is_drained(*id));
+    isr.sort_by_key(|id| draft.balance().is_drained(*id));
     let directories = replicas.iter().map(|id| default_dir(draft, *id)).collect();
     (!isr.is_empty()).then(|| PartitionRegistration::new(replicas, directories, isr))
 }
@@ -373,7 +372,7 @@ pub(crate) fn check_name<'a>(
 /// Returns the names that occur more than once.
 pub(crate) fn duplicate_names<'a>(names: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
     let mut seen = HashSet::new();
-    names.filter(|name| !seen.insert(*name)).cold_collect()
+    names.filter(|name| !seen.insert(*name)).collect()
 }
 
 fn refused(name: &str, error: &ApiError) -> CreatableTopicResult {

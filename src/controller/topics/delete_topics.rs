@@ -17,7 +17,6 @@ use crate::Controller;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::{Overrides, TopicConfig};
 use klamm_base::coordinator_topics;
 use klamm_base::ids::{TimestampMs, TopicId};
@@ -87,7 +86,7 @@ impl Controller {
         let own = draft.configs().get(ResourceType::Topic, &topic.name).iter();
         let configs: Overrides = own
             .map(|(key, value)| (key.to_string(), value.to_string()))
-            .cold_collect();
+            .collect();
         if !TopicConfig::resolve(&self.settings, &configs).is_uploaded() {
             return None;
         }
@@ -151,7 +150,7 @@ impl Deletion<'_> {
         let duplicate_names: BTreeSet<String> = duplicate_names(names.iter().map(|n| &*n.0))
             .into_iter()
             .map(str::to_owned)
-            .cold_collect();
+            .collect();
         for name in &duplicate_names {
             self.answer(
                 Some(&TopicName(name.clone().into())),
@@ -160,11 +159,8 @@ impl Deletion<'_> {
             );
         }
         let mut seen = BTreeSet::new();
-        let duplicate_ids: BTreeSet<TopicId> = ids
-            .iter()
-            .copied()
-            .filter(|id| !seen.insert(*id))
-            .cold_collect();
+        let duplicate_ids: BTreeSet<TopicId> =
+            ids.iter().copied().filter(|id| !seen.insert(*id)).collect();
         for id in &duplicate_ids {
             self.answer(None, *id, invalid("Duplicate topic id."));
         }

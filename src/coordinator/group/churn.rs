@@ -10,7 +10,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::client::Named;
 use super::record::owned;
-use klamm_base::cold::ColdCollect;
 use klamm_base::events::{self, Event};
 use klamm_base::findings::{ClientName, Finding, Kind};
 use klamm_base::time::Mono;
@@ -127,9 +126,7 @@ impl Churn {
             return;
         }
         history.compared_at = now;
-        let members = members
-            .map(|it| (it.id, it))
-            .cold_collect::<BTreeMap<_, _>>();
+        let members = members.map(|it| (it.id, it)).collect::<BTreeMap<_, _>>();
         let is_unchanged = history.members.keys().eq(members.keys().copied());
         if !is_unchanged || !history.repetitions.continues(now) {
             history.repetitions = Series::default();

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
 
-use klamm_base::cold::ColdSort;
 use klamm_base::findings::{ClientName, Finding};
 use klamm_base::ids::{Offset, TopicId};
 use klamm_base::metadata::MetadataImage;
@@ -97,7 +96,7 @@ pub fn add_uncommitted(
         is_uncommitted: true,
         ..Position::default()
     }));
-    positions.cold_sort_by_key(|it| it.partition);
+    positions.sort_by_key(|it| it.partition);
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -31,7 +31,6 @@ use super::streams::group::StreamsGroup;
 use super::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
 use crate::shard::{EndOfTransaction, responses};
 use klamm_base::ApiError;
-use klamm_base::cold::ColdCollect;
 use klamm_base::events::Actor;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
@@ -63,7 +62,7 @@ impl GroupFilter {
             names
                 .iter()
                 .map(|it| it.trim().to_ascii_lowercase())
-                .cold_collect()
+                .collect()
         };
         Self {
             states: plain(states),

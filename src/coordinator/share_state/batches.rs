@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::Offset;
 use klamm_protocol::share_state::StateBatch;
 
@@ -30,7 +29,7 @@ pub fn combine<'a>(
         }
     }
     // The stable sort profits from the stored batches, which are in order.
-    edges.cold_sort();
+    edges.sort();
     let mut open = BTreeMap::new();
     let mut combined: Vec<StateBatch> = Vec::new();
     for (&(offset, progress, change), &(next, ..)) in edges.iter().zip(edges.iter().skip(1)) {

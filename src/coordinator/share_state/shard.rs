@@ -15,7 +15,6 @@ use crate::shard::{
     At, Effects, Position, RequestId, Shard, TransactionResult, Undecodable, Write, responses,
 };
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, ProducerId, TopicId};
 use klamm_base::time::Mono;
 use klamm_base::unaccepted::Reason;
@@ -379,7 +378,7 @@ impl Shard for ShareShard {
                 self.decide(at, api, key, &asked, &mut records).into()
             }
             ShareRequest::TopicsDeleted(topics) => {
-                let topics = topics.cold_collect::<BTreeSet<_>>();
+                let topics = topics.into_iter().collect::<BTreeSet<_>>();
                 let gone = self
                     .states
                     .keys()

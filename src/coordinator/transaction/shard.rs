@@ -26,7 +26,6 @@ use crate::shard::{
 };
 use crate::timers::Timers;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{LeaderEpoch, Offset, ProducerId};
 use klamm_base::time::{ExpiryClock, Mono, millis};
 
@@ -89,7 +88,7 @@ impl TransactionShard {
         self.transactions
             .iter()
             .map(|(id, it)| (id.clone(), durable(it)))
-            .cold_collect()
+            .collect()
     }
 
     /// The record for a transition. If it decides the outcome of a transaction, this also queues

@@ -12,7 +12,6 @@ use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT as BASE64;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
-use klamm_base::cold::ColdSort;
 use klamm_base::config::BrokerConfig;
 use klamm_base::metrics::http::Part;
 use klamm_base::time::Mono;
@@ -146,7 +145,7 @@ impl Visitor {
             .into_iter()
             .map(challenge)
             .collect();
-        all.cold_sort();
+        all.sort();
         all.dedup();
         all
     }

@@ -16,7 +16,6 @@ use super::trouble::Stop;
 use super::{Copier, Key, LedLog};
 use crate::OWN_TIMEOUT;
 use crate::source::{self, Absence, SourceError};
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{Offset, TopicId, TopicPartition};
 use klamm_base::tasks::blocking;
 use klamm_base::time::Mono;
@@ -162,7 +161,7 @@ impl Copier {
         let (named, running) = (self.names(keys), self.running.clone());
         let finding = async move {
             let mut topics: Vec<&str> = named.iter().map(|(_, it)| &*it.topic).collect();
-            topics.cold_sort();
+            topics.sort();
             topics.dedup();
             let found =
                 source::metadata(running.client(), &running.link, Topics::Named(&topics)).await;

@@ -8,7 +8,6 @@ use super::Plan;
 use crate::Links;
 use crate::source::{self, TOPICS_AT_ONCE, copied_configs};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::TopicConfig;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_base::metadata::MetadataImage;
@@ -56,8 +55,7 @@ impl Links {
                 .iter()
                 .flatten()
                 .map(|it| (it.key.clone(), it.value.clone()));
-            let config =
-                TopicConfig::resolve(&self.broker.effective.settings(), &values.cold_collect());
+            let config = TopicConfig::resolve(&self.broker.effective.settings(), &values.collect());
             let Some(why) = self.compare(source, original, &config).await? else {
                 continue;
             };

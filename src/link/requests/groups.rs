@@ -10,7 +10,6 @@ use tokio::time::timeout;
 use super::Plan;
 use crate::{Links, OWN_TIMEOUT};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::tasks::join_all;
@@ -127,7 +126,7 @@ impl Links {
             .iter()
             .filter(is_unfinished)
             .map(|it| &*it.name)
-            .cold_collect();
+            .collect();
         if topics.is_empty() {
             return;
         }
@@ -167,7 +166,7 @@ impl Links {
                     .filter(|it| mirror.is_in_first_copy(it) && it.end < *offset)?;
                 Some((TopicPartition::new(topic.as_str(), *number), progress.end))
             });
-        let ends: BTreeMap<TopicPartition, Offset> = passed.cold_collect();
+        let ends: BTreeMap<TopicPartition, Offset> = passed.collect();
         let first = ends.keys().next()?;
         let failure = if is_dry_run {
             None

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::Plan;
 use crate::Links;
 use crate::source::TOPICS_AT_ONCE;
-use klamm_base::cold::ColdCollect;
 use klamm_base::metadata::MetadataImage;
 use klamm_client::Client;
 use klamm_client::link::inventory::Inventory;
@@ -72,7 +71,7 @@ impl Links {
         let disks: BTreeMap<_, i64> = dirs
             .iter()
             .filter_map(|it| Some(((it.broker, it.total_bytes), it.usable_bytes?)))
-            .cold_collect();
+            .collect();
         let replicas = self.broker.config().log.default_replication_factor.max(1);
         Some(disks.into_values().fold(0, i64::saturating_add) / i64::from(replicas))
     }

@@ -11,7 +11,6 @@ use super::differences::{Difference, Ends, committable, differences, first_behin
 use super::{RoundError, Synchronizer};
 use crate::source::{self, Absence};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{TopicId, TopicPartition};
 use klamm_base::tasks::join_all;
@@ -318,7 +317,7 @@ impl Synchronizer {
             )
         });
         let results = own
-            .set_share_offsets(&difference.group, &starts.cold_collect::<BTreeMap<_, _>>())
+            .set_share_offsets(&difference.group, &starts.collect::<BTreeMap<_, _>>())
             .await?;
         Ok(results.into_values().find_map(Result::err))
     }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::differences::shortfall;
 use super::{OFFSETS_INTERVAL, RoundError, Synchronizer};
 use crate::source;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TimestampMs, TopicId};
 use klamm_base::metadata::links::MirrorState;
 use klamm_base::time::Mono;
@@ -182,7 +181,7 @@ impl Synchronizer {
                 },
             )
         });
-        Ok((candidates.cold_collect(), metadata))
+        Ok((candidates.collect(), metadata))
     }
 
     /// Whether the ends have not moved for the time that the promotion asks for.

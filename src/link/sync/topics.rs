@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::{RoundError, Synchronizer};
 use crate::source::{self, TOPICS_AT_ONCE};
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::config::copied_keys::is_copied;
 use klamm_base::metadata::{MetadataImage, ResourceType};
 use klamm_broker::Broker;
@@ -60,7 +59,7 @@ impl Synchronizer {
         let originals = mirrors
             .filter_map(|(topic, mirror)| source::original(&metadata, &topic.name, mirror).ok());
         let mut originals: Vec<&Topic> = originals.collect();
-        originals.cold_sort_by(|a, b| {
+        originals.sort_by(|a, b| {
             (a.name <= self.configured_to, &a.name).cmp(&(b.name <= self.configured_to, &b.name))
         });
         originals.truncate(TOPICS_AT_ONCE);
@@ -223,7 +222,7 @@ impl Synchronizer {
         let current: BTreeMap<&str, &str> = current
             .map(|(key, value)| (&**key, &**value))
             .filter(|(key, _)| is_copied(key))
-            .cold_collect();
+            .collect();
         let has_keys = current
             .into_iter()
             .eq(copied.values.iter().map(|(key, value)| (&**key, &**value)));

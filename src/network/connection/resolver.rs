@@ -15,7 +15,6 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use klamm_base::bind;
-use klamm_base::cold::ColdSort;
 use klamm_base::tasks::spawn_vital_thread;
 
 /// Connection attempts within this time share one look-up.
@@ -160,7 +159,7 @@ impl Resolver {
             .map(|(host, name)| (host, name.borrow().delay()));
         let slow = delays.filter(|(_, delay)| *delay >= SLOW);
         let mut slow: Vec<_> = slow.map(|(host, delay)| (host.clone(), delay)).collect();
-        slow.cold_sort();
+        slow.sort();
         slow
     }
 

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::protocol::VersionRange;
 
-use klamm_base::cold::ColdCollect;
 use klamm_protocol::{ApiMessage, ApiRequest};
 
 /// The levels of a feature, either supported by a broker or finalized in the cluster (KIP-584).
@@ -43,12 +42,12 @@ impl ServerVersions {
                 .api_keys
                 .iter()
                 .map(|api| (api.api_key, (api.min_version, api.max_version)))
-                .cold_collect(),
+                .collect(),
             supported_features: response
                 .supported_features
                 .iter()
                 .map(|f| (f.name.to_string(), levels(f.min_version, f.max_version)))
-                .cold_collect(),
+                .collect(),
             finalized_features: response
                 .finalized_features
                 .iter()
@@ -58,7 +57,7 @@ impl ServerVersions {
                         levels(f.min_version_level, f.max_version_level),
                     )
                 })
-                .cold_collect(),
+                .collect(),
             finalized_features_epoch: response.finalized_features_epoch,
         }
     }

@@ -7,7 +7,6 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::Peers;
-use klamm_base::cold::ColdCollect;
 use klamm_base::concerns::Concern;
 use klamm_protocol::node_state::SLOW_LOOKUPS;
 
@@ -20,7 +19,7 @@ impl Peers {
         let mut before = BTreeSet::new();
         for round in 0_usize.. {
             let addresses = self.addresses().into_values();
-            let hosts: BTreeSet<String> = addresses.map(|it| it.host).cold_collect();
+            let hosts: BTreeSet<String> = addresses.map(|it| it.host).collect();
             let slow = self.resolver.slow();
             self.report_slow(&slow);
             let in_turn = hosts.iter().nth(round % hosts.len().max(1));

@@ -5,7 +5,6 @@ use std::sync::{Arc, LazyLock};
 
 use foldhash::HashSet;
 
-use klamm_base::cold::ColdSort;
 use klamm_base::metadata::access::principals::GROUP;
 
 /// The level of `klamm.version` from which all nodes pass groups on and obey their ACLs.
@@ -31,7 +30,7 @@ impl Groups {
     }
 
     fn of(mut sorted: Vec<Arc<str>>) -> Arc<Self> {
-        sorted.cold_sort();
+        sorted.sort();
         sorted.dedup();
         let set: HashSet<Arc<str>> = sorted.iter().cloned().collect();
         debug_assert_eq!(set.len(), sorted.len());

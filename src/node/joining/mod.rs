@@ -24,7 +24,6 @@ use self::seeds::{Seed, Step, next_step};
 use super::StartError;
 use super::addresses::OwnListeners;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::protection::Protection;
 use klamm_base::disk::Disk;
 use klamm_base::ids::BrokerId;
@@ -115,8 +114,7 @@ impl Joiner<'_> {
             let seen: Vec<Seed> = found.iter().map(Found::seed).collect();
             let waits_for = match next_step(&seen) {
                 Step::Found => {
-                    let others: BTreeSet<Uuid> =
-                        found.iter().filter_map(Found::searcher).cold_collect();
+                    let others: BTreeSet<Uuid> = found.iter().filter_map(Found::searcher).collect();
                     return Ok(Outcome::Create {
                         nodes: others.len() + 1,
                     });

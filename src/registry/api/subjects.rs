@@ -16,7 +16,6 @@ use crate::errors;
 use crate::model::content::Version;
 use crate::model::contract::{Metadata, RuleSet, or_empty};
 use crate::model::names::ANY_CONTEXT;
-use klamm_base::cold::ColdCollect;
 use klamm_base::metadata::access::AclOperation::{Describe, Read};
 use klamm_web::response;
 
@@ -98,7 +97,7 @@ pub fn referrers(scene: &Scene, call: &Call) -> Answer {
         .referrers(version)
         .filter(|it| with_deleted || !it.is_deleted);
     let visible = all.filter(|it| scene.may(Describe, &it.subject));
-    let ids: BTreeSet<_> = visible.map(|it| (it.context(), it.id)).cold_collect();
+    let ids: BTreeSet<_> = visible.map(|it| (it.context(), it.id)).collect();
     reply(&call.page(ids.into_iter().map(|(_, id)| id), usize::MAX)?)
 }
 

@@ -9,7 +9,6 @@ use super::scene::{Scene, no_reference};
 use crate::errors;
 use crate::model::content::{Definition, Version};
 use crate::model::settings::Config;
-use klamm_base::cold::ColdCollect;
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_schema::{Policy, Schema};
 use klamm_web::Error;
@@ -60,10 +59,7 @@ fn reserved_fields(definition: &Definition) -> BTreeSet<&str> {
         .property(RESERVED_PROPERTY)
         .unwrap_or_default()
         .split(',');
-    names
-        .map(str::trim)
-        .filter(|it| !it.is_empty())
-        .cold_collect()
+    names.map(str::trim).filter(|it| !it.is_empty()).collect()
 }
 
 fn misuses_of_reserved_fields(new: &Draft, latest: Option<&Arc<Version>>) -> Vec<String> {
@@ -78,7 +74,7 @@ fn misuses_of_reserved_fields(new: &Draft, latest: Option<&Arc<Version>>) -> Vec
     if !reserved.is_empty() {
         fields = new.schema.field_names();
     }
-    let fields: BTreeSet<_> = fields.iter().map(String::as_str).cold_collect();
+    let fields: BTreeSet<_> = fields.iter().map(String::as_str).collect();
     let used = reserved.intersection(&fields).map(|name| {
         format!("The new schema has field that conflicts with the reserved field {name}.")
     });

@@ -11,7 +11,6 @@ use crate::model::content::{Content, Definition, Spellings, Version, digest};
 use crate::model::contract::{Metadata, RuleSet, VERSION_PROPERTY};
 use crate::model::names;
 use crate::model::settings::Config;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_schema::{Format, Schema, limits};
 use klamm_web::Error;
@@ -93,7 +92,7 @@ impl Draft {
         let confluent_text = schema.confluent_text(is_normalized).map(Arc::<str>::from);
         if is_normalized {
             definition.text = schema.normalized().into();
-            definition.references.cold_sort();
+            definition.references.sort();
             definition.references.dedup();
         } else if !imports || confluent_text.as_ref() != Some(&definition.text) {
             // An import keeps Confluent's text, because the guid in records depends on it.
@@ -186,7 +185,7 @@ impl Draft {
     /// Whether only the texts and the order of references can differ, and klamm has not normalized the version.
     fn may_be_from_karapace(&self, version: &Version) -> bool {
         let [own, other] = [&self.definition, version.definition()]
-            .map(|it| it.references.iter().cold_collect::<BTreeSet<_>>());
+            .map(|it| it.references.iter().collect::<BTreeSet<_>>());
         !version.is_exact && self.is_comparable(version) && own == other
     }
 
@@ -279,7 +278,7 @@ pub fn look_up<'a>(
         let mut candidates: Vec<_> = candidates
             .filter(|it| with_deleted || !it.is_deleted)
             .collect();
-        candidates.cold_sort_by_key(|it| it.is_deleted);
+        candidates.sort_by_key(|it| it.is_deleted);
         let completed = || draft.completed(&config, find::numbered(state, subject, LATEST, false));
         let found = draft.find_in(scene, &candidates);
         let found = found.or_else(|| completed().find_in(scene, &candidates));

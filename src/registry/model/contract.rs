@@ -6,8 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use klamm_base::cold::ColdCollect;
-
 /// The property that names the version for which a schema was registered.
 pub const VERSION_PROPERTY: &str = "confluent:version";
 const RULE_NAME_LENGTH: usize = 64;
@@ -144,7 +142,7 @@ impl RuleSet {
         let mut merged = layers.next()?;
         for mut layer in layers {
             for (rules, later) in merged.phases().into_iter().zip(layer.phases()) {
-                let names: BTreeSet<_> = later.iter().map(|it| it.name.as_str()).cold_collect();
+                let names: BTreeSet<_> = later.iter().map(|it| it.name.as_str()).collect();
                 rules.retain(|rule| !names.contains(rule.name.as_str()));
                 rules.append(later);
             }

@@ -15,7 +15,6 @@ use super::reader::Reader;
 use crate::errors;
 use crate::model::record::Record;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
 use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH};
 use klamm_base::own_topics::{SCHEMAS, SCHEMAS_BATCH_BYTES, SCHEMAS_CONFIGS};
@@ -191,7 +190,7 @@ impl Writer {
             .filter(|it| it.has_leader())
             .map(|it| it.leader)
             .collect();
-        coordinators.cold_sort();
+        coordinators.sort();
         coordinators.dedup();
         let with_members = ["Stable", "PreparingRebalance", "CompletingRebalance"];
         let request = ListGroupsRequest::default()

@@ -16,7 +16,6 @@ use super::{Fetcher, FetcherKey, PartitionId};
 use crate::partition::has_durable_stream;
 use crate::throttle::Marks;
 use crate::waiters::Signal;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::hash::RandomState;
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicId, TopicPartition};
@@ -127,7 +126,7 @@ impl Fetchers {
         let emptied = places
             .into_iter()
             .filter(|(number, key)| self.leave(key, (topic, *number)));
-        emptied.map(|(_, key)| key).cold_collect()
+        emptied.map(|(_, key)| key).collect()
     }
 
     /// See [`Fetcher::report_start`]. Returns the fetcher of the partition.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use super::{Fetcher, Obstacle, PartitionId, State, Trouble};
 use crate::partition::FollowError;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::time::Mono;
 use klamm_storage::{AppendError, LogError};
@@ -74,11 +73,7 @@ impl Fetcher {
         };
         if let Some(since) = self.failing_since {
             let reason = "the leader does not answer, or rejects the connection";
-            let all = self
-                .followed
-                .keys()
-                .cold_collect::<BTreeSet<_>>()
-                .into_iter();
+            let all = self.followed.keys().collect::<BTreeSet<_>>().into_iter();
             let all = all.filter_map(|id| hindered(id, Obstacle::Unreachable, reason, since));
             return all.collect();
         }

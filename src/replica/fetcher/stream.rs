@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use super::{FetchOptions, Fetcher, FetcherKey, Named, PartitionId, State, Step, Work};
 use crate::partition::FetchPosition;
-use klamm_base::cold::ColdCollect;
 use klamm_base::hash::RandomState;
 use klamm_base::ids::LeaderEpoch;
 use klamm_base::time::Mono;
@@ -89,7 +88,7 @@ impl Fetcher {
         for followed in self.followed.values_mut() {
             (followed.named, followed.number) = (None, None);
         }
-        self.changed = self.followed.keys().copied().cold_collect();
+        self.changed = self.followed.keys().copied().collect();
         Open {
             broker_epoch: options.replica_epoch,
             is_durable: purpose == Purpose::DurableFetch,

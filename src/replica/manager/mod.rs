@@ -36,7 +36,6 @@ use super::uploaded::{Downloaded, ReadUploaded, UploadedRead};
 use super::waiters::Signal;
 use crate::disk_queues::DiskQueues;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::hash;
 use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_base::metrics::Metrics;
@@ -184,7 +183,7 @@ impl ReplicaManager {
     /// The directories of logs without a topic.
     pub fn strays(&self) -> Vec<PathBuf> {
         let mut strays: Vec<_> = self.found.lock().values().map(Log::dir).collect();
-        strays.cold_sort();
+        strays.sort();
         strays
     }
 

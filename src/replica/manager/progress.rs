@@ -4,7 +4,6 @@ use std::path::Path;
 
 use super::ReplicaManager;
 use crate::progress::{Cause, Facts, Finding, Limits, Watch};
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, TimestampMs, TopicId};
 use klamm_base::metadata::MetadataImage;
 
@@ -61,7 +60,7 @@ impl ReplicaManager {
                 found.push((key, finding));
             }
         }
-        found.cold_sort_by_key(|(key, _)| *key);
+        found.sort_by_key(|(key, _)| *key);
         found
     }
 

@@ -9,7 +9,6 @@ use super::role::Role;
 use super::state::raise;
 use crate::isolation::Isolation;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 pub use klamm_storage::TimestampAndOffset as Found;
 use klamm_storage::leader_epochs::EpochEnd;
@@ -203,7 +202,7 @@ impl Partition {
             .producers()
             .map(|(id, entry)| (id, entry.clone()))
             .collect();
-        producers.cold_sort_by_key(|(id, _)| *id);
+        producers.sort_by_key(|(id, _)| *id);
         Ok(producers)
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 use super::common::{kafka_error, no_partition};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{NO_LEADER, TopicPartition};
 use klamm_client::bounds::{Bounds, bounds};
 use klamm_client::cluster::Topics;
@@ -35,7 +34,7 @@ pub async fn topic(_: Arc<()>, request: Request) -> Result<Response, Error> {
     );
     let entries = client.describe_configs(&resource, false).await;
     let entries = entries.map_err(kafka_error)?.into_iter();
-    let configs: Map<_, _> = entries.map(|it| (it.name, it.value.into())).cold_collect();
+    let configs: Map<_, _> = entries.map(|it| (it.name, it.value.into())).collect();
     let partitions: Value = topic.partitions.iter().map(described).collect();
     let body = json!({"name": topic.name, "configs": configs, "partitions": partitions});
     Ok(response::json(&body))

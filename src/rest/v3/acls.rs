@@ -9,7 +9,6 @@ use serde::Deserialize;
 
 use super::call::{Answer, Call, check};
 use super::resource::{List, Object, with_location};
-use klamm_base::cold::ColdSort;
 use klamm_base::metadata::access::{
     Acl, AclFilter, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
@@ -145,7 +144,7 @@ async fn store(call: &Call, rules: Vec<Rule>) -> Result<(), Error> {
 }
 
 fn listed(call: &Call, list: List, mut rules: Vec<Rule>) -> Answer {
-    rules.cold_sort();
+    rules.sort();
     Ok(list.response(rules.iter().map(|rule| rule.shown(call))))
 }
 

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 
 use super::call::{Answer, Call, config_value, warned};
 use super::resource::{List, Object, Place};
-use klamm_base::cold::ColdSort;
 use klamm_base::config::describe::is_listed_only_if_set;
 use klamm_client::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use klamm_web::{Error, Request, StatusCode, response};
@@ -193,7 +192,7 @@ impl Owner {
     /// In the order of their names.
     async fn entries(&self, call: &Call) -> Result<Vec<ConfigEntry>, Error> {
         let mut entries = call.client.describe_configs(&self.resource, false).await?;
-        entries.cold_sort_by(|a, b| a.name.cmp(&b.name));
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(entries)
     }
 

@@ -7,7 +7,6 @@ use futures_util::StreamExt;
 
 use super::call::{Answer, Call, not_found};
 use super::resource::{List, Object, Place};
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::TopicPartition;
 use klamm_client::bounds::known_bounds;
 use klamm_client::coordinator::Coordinated;
@@ -69,9 +68,7 @@ pub async fn consumers(_: Arc<()>, request: Request) -> Answer {
     if call.request.optional_param("consumer_id").is_some() {
         return Ok(shown(member_in_path(&call, &group)?).response());
     }
-    group
-        .members
-        .cold_sort_by(|a, b| a.member_id.cmp(&b.member_id));
+    group.members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
     let list = List::new(KIND, parent.below("consumers"));
     Ok(list.response(group.members.iter().map(shown)))
 }
@@ -207,7 +204,7 @@ async fn lags_in_path(call: &Call) -> Result<(Vec<Lag>, Place), Error> {
         })
     });
     let mut lags: Vec<_> = lags.collect();
-    lags.cold_sort_by_key(|it| Reverse(it.lag()));
+    lags.sort_by_key(|it| Reverse(it.lag()));
     match lags.is_empty() {
         true => Err(not_found("Committed offsets of group", &group.group)),
         false => Ok((lags, place)),

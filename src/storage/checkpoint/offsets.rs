@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use super::{read_lines, write_lines};
 use crate::file_error::FileError;
-use klamm_base::cold::ColdCollect;
 use klamm_base::disk::Disk;
 use klamm_base::ids::{Offset, TopicPartition};
 
@@ -68,7 +67,7 @@ pub fn read(disk: &dyn Disk, path: &Path) -> Result<BTreeMap<TopicPartition, Off
         let offset = words.next()?.parse().ok()?;
         words.next().is_none().then_some((partition, offset))
     })?;
-    let mut offsets: BTreeMap<_, _> = entries.into_iter().cold_collect();
+    let mut offsets: BTreeMap<_, _> = entries.into_iter().collect();
     let stored = offsets.remove(&TopicPartition::new(CHECKSUM_TOPIC, 0));
     if stored.is_some_and(|stored| stored != i64::from(checksum(&offsets))) {
         return Err(FileError::damaged(path, "its checksum is wrong"));

@@ -10,7 +10,6 @@ use std::io::ErrorKind;
 use super::{LogDirectory, Offsets};
 use crate::checkpoint::offsets;
 use crate::file_error::FileError;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::TopicPartition;
 
 /// The verdicts that the controller does not know yet.
@@ -39,7 +38,7 @@ impl LogDirectory {
         are_all: bool,
     ) {
         *self.verdicts.lock() = Some(Verdicts {
-            complete: complete.map(|log| (log, 1)).cold_collect(),
+            complete: complete.map(|log| (log, 1)).collect(),
             is_unwritten: !are_all,
         });
     }

@@ -19,7 +19,6 @@ use std::ops::Range;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use klamm_base::cold::ColdSort;
 use klamm_base::disk::BLOCK;
 use klamm_base::ids::{Offset, TopicId};
 
@@ -282,7 +281,7 @@ pub fn live_rounds(file: &Bytes, id: Uuid) -> Vec<Round> {
             None => position += BLOCK,
         }
     }
-    found.cold_sort_by_key(|round| round.sequence);
+    found.sort_by_key(|round| round.sequence);
     let Some(last) = found.last() else {
         return found;
     };

@@ -9,7 +9,6 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 
 use super::format::LogKey;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::Offset;
 
 /// Segments are synced in this many steps while the journal is written once.
@@ -214,7 +213,7 @@ impl<L: Clone> Ring<L> {
             let first = self.logs[key].first.expect("the log needs a round");
             self.blocks_since(&self.rounds[(first - self.oldest()) as usize])
         };
-        logs.cold_sort_by_cached_key(|(key, _)| Reverse(age(key)));
+        logs.sort_by_cached_key(|(key, _)| Reverse(age(key)));
         let count = logs.len() as u64;
         let late = logs.iter().zip(1u64..).map(|((key, _), rank)| {
             let blocks_left = (self.blocks * 3 / 4).saturating_sub(age(key));

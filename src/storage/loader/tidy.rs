@@ -9,7 +9,6 @@ use crate::directory::LogHome;
 use crate::file_error::FileError;
 use crate::names::{FileKind, FileState, SegmentFile};
 use crate::scan::LogScan;
-use klamm_base::cold::ColdCollect;
 use klamm_base::disk::{DirEntry, Disk, OpenMode};
 use klamm_base::ids::Offset;
 
@@ -30,7 +29,7 @@ impl Loader<'_> {
             .iter()
             .filter(|(f, _)| is_log(f) && f.state == FileState::Live)
             .map(|(f, _)| f.base_offset)
-            .cold_collect();
+            .collect();
         let is_orphan = |file: &SegmentFile| {
             file.state == FileState::Live
                 && file.kind != FileKind::ProducerSnapshot

@@ -19,7 +19,6 @@ use crate::error::LogError;
 use crate::file_error::FileError;
 use crate::loader::{Checkpoints, LastStop};
 use crate::shared::LogShared;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 
 /// The checkpoints of a directory as the previous process left them.
@@ -167,9 +166,7 @@ impl ManagedDir {
             return Ok(());
         }
         self.directory.write_checkpoint(name, || {
-            values()
-                .map(|(log, value)| (log.clone(), value))
-                .cold_collect()
+            values().map(|(log, value)| (log.clone(), value)).collect()
         })
     }
 }

@@ -12,7 +12,6 @@ use crate::checkpoint::meta_properties::{self, MetaProperties};
 use crate::checkpoint::partition_metadata;
 use crate::file_error::FileError;
 use crate::names::{LogDirName, partition_of_stray};
-use klamm_base::cold::ColdSort;
 use klamm_base::disk::{Disk, LockAttempt};
 use klamm_base::ids::{TopicId, TopicPartition};
 use klamm_base::metadata::uuid64;
@@ -273,6 +272,6 @@ pub(super) fn logs_in(disk: &dyn Disk, dir: &Path) -> Result<Contents, FileError
             }
         }
     }
-    found.logs.cold_sort();
+    found.logs.sort();
     Ok(found)
 }

@@ -40,7 +40,6 @@ use super::log::{Log, LogSettings};
 use super::recovery::Loss;
 use super::set_aside::SetAsideRecords;
 use super::shared::{Flusher, LogShared};
-use klamm_base::cold::ColdSort;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::disk::{DiskFile, Space};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicId, TopicPartition};
@@ -173,7 +172,7 @@ impl LogManager {
             .directories()
             .flat_map(|directory| directory.set_aside.all())
             .collect();
-        all.cold_sort_by_key(|records| records.expires);
+        all.sort_by_key(|records| records.expires);
         all
     }
 

@@ -30,7 +30,6 @@ use crate::loader::{LastStop, Loader};
 use crate::log::Condition;
 use crate::names::log_dir_name;
 use crate::shared::Flusher;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::disk::Disk;
@@ -407,7 +406,7 @@ fn begin_journal(
         return flusher.journal.open(disk, path);
     }
     // The next start completes the other logs. Until then there is no journal.
-    let opened: BTreeSet<_> = logs().filter_map(|log| log.journal_key()).cold_collect();
+    let opened: BTreeSet<_> = logs().filter_map(|log| log.journal_key()).collect();
     replay::retain(disk, path, |key| !opened.contains(key))?;
     flusher.journal.keep_for_unopened();
     Ok(())
@@ -426,11 +425,7 @@ fn missing_logs(
     let moving = traces.logs_in(directory);
     let is_missing =
         |log: &&TopicPartition| found.binary_search(log).is_err() && !moving.contains(log);
-    let missing: BTreeSet<_> = checkpoints
-        .logs()
-        .filter(is_missing)
-        .cloned()
-        .cold_collect();
+    let missing: BTreeSet<_> = checkpoints.logs().filter(is_missing).cloned().collect();
     for partition in &missing {
         let log_end_offset = checkpoints.of(partition).promised();
         tracing::warn!(%partition, path = %directory.path().display(), log_end_offset, "the directory of a log is missing; its records are missing on this node");

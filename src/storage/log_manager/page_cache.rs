@@ -15,7 +15,6 @@ use crate::file_error::FileError;
 use crate::journal::format::LogKey;
 use crate::journal::replay::Replay;
 use crate::names::{FileKind, FileState, SegmentFile, log_dir_name};
-use klamm_base::cold::ColdSort;
 use klamm_base::disk::{BLOCK, Disk, DiskFile, OpenMode};
 use klamm_base::ids::TopicPartition;
 
@@ -75,7 +74,7 @@ fn compare_end(disk: &dyn Disk, dir: &Path, mut bytes: u64) -> Result<(), FileEr
         SegmentFile::parse(&entry.name)
             .is_some_and(|file| file.kind == FileKind::Log && file.state == FileState::Live)
     });
-    segments.cold_sort_by_cached_key(|entry| Reverse(entry.name.clone()));
+    segments.sort_by_cached_key(|entry| Reverse(entry.name.clone()));
     for entry in segments {
         let path = dir.join(&entry.name);
         let Ok(file) = disk.open(&path, OpenMode::Read) else {

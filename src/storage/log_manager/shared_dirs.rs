@@ -12,7 +12,6 @@ use crate::checkpoint::partition_metadata;
 use crate::directory::LogDirectory;
 use crate::file_error::FileError;
 use crate::names::{FileKind, SegmentFile, log_dir_name};
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::TopicPartition;
 
 /// A directory that may have records of several topics. It is neither served nor changed.
@@ -41,7 +40,7 @@ pub(super) fn separate(
     let has_records: BTreeMap<_, _> = (checkpoints.logs())
         .filter(|log| !moving.contains(log))
         .map(|log| (log.clone(), checkpoints.of(log).promised() > 0))
-        .cold_collect();
+        .collect();
     for log in std::mem::take(found) {
         let mut sharing = in_other_case(&has_records, &log);
         if sharing.is_empty() || !has_records.contains_key(&log) {
@@ -70,7 +69,7 @@ pub(super) fn separate(
             }
         }
     }
-    found.cold_sort();
+    found.sort();
     shared
 }
 
@@ -98,13 +97,7 @@ fn give_to(
         renamed.map_err(FileError::io("rename", &dir))?;
         directory.sync_names()?;
     }
-    directory.forget_checkpoints(
-        &sharing
-            .iter()
-            .filter(|it| *it != owner)
-            .cloned()
-            .cold_collect(),
-    )?;
+    directory.forget_checkpoints(&sharing.iter().filter(|it| *it != owner).cloned().collect())?;
     tracing::warn!(partition = %owner, "topics whose names differ only in case shared a directory; this partition keeps it, because the others have no records");
     Ok(owner.clone())
 }

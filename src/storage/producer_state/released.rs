@@ -4,7 +4,6 @@
 //! Transactions need nothing, because only records below the last stable offset are uploaded.
 
 use super::{ProducerStateEntry, ProducerStateManager, snapshot};
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::Offset;
 
 /// Only the producers with the newest batches count. Others are unlikely to retry.
@@ -21,7 +20,7 @@ impl ProducerStateManager {
             Some((id, restored))
         });
         let mut earlier: Vec<_> = earlier.collect();
-        earlier.cold_sort_by_key(|(_, entry)| -entry.last_offset());
+        earlier.sort_by_key(|(_, entry)| -entry.last_offset());
         earlier.truncate(MAX_PRODUCERS);
         snapshot::encode(earlier.iter().map(|(id, entry)| (*id, entry)))
     }

@@ -12,7 +12,6 @@ use crate::cursor::{Cursor, Found, ReadFrom};
 use crate::flusher;
 use crate::log::{CleanerView, Log};
 use crate::segment::Segment;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::Offset;
 
 impl Refill {
@@ -122,7 +121,7 @@ impl Refill {
                 return Ok(());
             };
             all.extend(right);
-            all.cold_sort_by_key(|txn| txn.last_offset);
+            all.sort_by_key(|txn| txn.last_offset);
             (index.replace(disk, &all)).map_err(|error| write_error(error, view))
         });
         (self.ledger, self.settled_to) = (ledger, offsets.end);

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use crate::checkpoint::offsets;
 use crate::names::LogDirName;
-use klamm_base::cold::ColdCollect;
 use klamm_base::disk::RealDisk;
 use klamm_base::ids::{Offset, TopicPartition};
 
@@ -50,7 +49,7 @@ impl Promised {
             };
             live.to_owned()
         };
-        let names: BTreeSet<String> = dirs.iter().map(of_partition).cold_collect();
+        let names: BTreeSet<String> = dirs.iter().map(of_partition).collect();
         let is_there = |partition: &TopicPartition| names.contains(&partition.to_string());
         let promised = self.of_directory(data_dir).iter();
         promised

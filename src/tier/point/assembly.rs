@@ -7,7 +7,6 @@ use crate::changes;
 use crate::format::names::Folder;
 use crate::format::point::{Behind, Point, Saved};
 use crate::format::snapshot::Snapshot;
-use klamm_base::cold::ColdSort;
 use klamm_base::config::protection::Protection;
 use klamm_base::coordinator_topics::TRANSACTION_STATE;
 use klamm_base::ids::{BrokerId, NO_LEADER, Offset, TimestampMs, TopicId, TopicPartition};
@@ -218,7 +217,7 @@ impl Assembly {
             .values()
             .filter_map(Member::waits_for)
             .collect();
-        nodes.cold_sort();
+        nodes.sort();
         nodes.dedup();
         nodes
     }

@@ -16,7 +16,6 @@ use crate::format::names::{Folder, SnapshotName};
 use crate::format::point::Saved;
 use crate::format::snapshot::Snapshot;
 use crate::store::Objects;
-use klamm_base::cold::ColdSort;
 use klamm_base::config::Settings;
 use klamm_base::ids::{NO_LEADER, Offset, TimestampMs, TopicPartition};
 use klamm_base::metadata::TopicImage;
@@ -69,7 +68,7 @@ impl Basis {
             Some((name, snapshot)) if !takes_all || *name == names[0] => (*name, snapshot.clone()),
             _ => first_intact(objects, &names, &mut damaged).await?,
         };
-        damaged.cold_sort();
+        damaged.sort();
         damaged.dedup();
         Ok(Self {
             name,

@@ -12,7 +12,6 @@ use crate::fetch::if_intact;
 use crate::format::ending::EndedPartition;
 use crate::format::names::{CHECKS, Check, SnapshotKind, SnapshotName, topic_folder};
 use crate::store::{Objects, StoreError};
-use klamm_base::cold::ColdSort;
 use klamm_base::config::Settings;
 use klamm_base::coordinator_topics;
 use klamm_base::ids::{NO_LEADER, TimestampMs, TopicId};
@@ -81,7 +80,7 @@ async fn read_endings(objects: &Objects, absent: &mut [AbsentTopic]) -> Result<(
         .iter_mut()
         .filter(|it| !it.is_whole && it.snapshot.is_none());
     let mut doubtful = Vec::from_iter(doubtful);
-    doubtful.cold_sort_by_key(|topic| Reverse(topic.last_seen_ms));
+    doubtful.sort_by_key(|topic| Reverse(topic.last_seen_ms));
     doubtful.truncate(MAX_READ_ENDINGS);
     let reads = doubtful
         .iter()
@@ -139,7 +138,7 @@ pub(super) async fn absent_topics(
             all.push(topic);
         }
     }
-    all.cold_sort_by(|a, b| (&a.name, a.last_seen_ms).cmp(&(&b.name, b.last_seen_ms)));
+    all.sort_by(|a, b| (&a.name, a.last_seen_ms).cmp(&(&b.name, b.last_seen_ms)));
     Ok(all)
 }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use klamm_base::cold::ColdCollect;
 use klamm_base::metadata::access::{Acl, AclPermission};
 use klamm_base::metadata::uploads::Claim;
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
@@ -25,20 +24,20 @@ pub struct ReturningAccess {
 impl ReturningAccess {
     pub(super) fn between(restored: &MetadataImage, newest: &MetadataImage) -> Self {
         let (restored, newest) = (restored.access(), newest.access());
-        let users: BTreeSet<&Arc<str>> = newest.credentials().map(|(user, ..)| user).cold_collect();
+        let users: BTreeSet<&Arc<str>> = newest.credentials().map(|(user, ..)| user).collect();
         let changed = restored
             .credentials()
             .filter(|(user, mechanism, credential)| {
                 newest.credential(user, *mechanism) != Some(credential)
             });
-        let changed: BTreeSet<Arc<str>> = changed.map(|(user, ..)| user.clone()).cold_collect();
+        let changed: BTreeSet<Arc<str>> = changed.map(|(user, ..)| user.clone()).collect();
         let (old_passwords, deleted_users) =
             changed.into_iter().partition(|user| users.contains(user));
         let [restored, newest] = [restored, newest].map(|access| {
             access
                 .acls()
                 .map(|(_, acl)| acl.clone())
-                .cold_collect::<BTreeSet<_>>()
+                .collect::<BTreeSet<_>>()
         });
         let only_in =
             |own: &BTreeSet<Arc<Acl>>, other: &BTreeSet<Arc<Acl>>, permission: AclPermission| {

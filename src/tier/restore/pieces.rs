@@ -17,7 +17,6 @@ use crate::format::manifest::{Entry, Manifest, Unmarked};
 use crate::format::names::{Folder, Kind, Object};
 use crate::format::point::TailPart;
 use crate::store::{Objects, StoreError};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
 use klamm_base::tasks::blocking;
 use klamm_protocol::record::batch::BatchHeader;
@@ -141,7 +140,7 @@ impl PlannedPartition {
         match &self.manifest {
             _ if self.start >= self.end => BTreeMap::new(),
             Some(manifest) if self.tail.is_empty() => manifest.unmarked.clone(),
-            _ => self.open.iter().copied().cold_collect(),
+            _ => self.open.iter().copied().collect(),
         }
     }
 }

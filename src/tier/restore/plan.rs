@@ -16,7 +16,6 @@ use crate::fetch::if_intact;
 use crate::format::names::SnapshotName;
 use crate::format::snapshot::Snapshot;
 use crate::store::Objects;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::Overrides;
 use klamm_base::config::protection::Protection;
 use klamm_base::coordinator_topics;
@@ -222,7 +221,7 @@ impl Plan {
                 .and(self.basis.snapshot.image.restore_of(topic_id))?;
             let pending = partitions.iter().filter(|it| it.is_mirror);
             let restore = Arc::new(TopicRestore {
-                pending: pending.map(|it| it.folder.partition).cold_collect(),
+                pending: pending.map(|it| it.folder.partition).collect(),
                 ..restore.at_beginning()
             });
             Some(MetadataRecord::TopicRestore { topic_id, restore })

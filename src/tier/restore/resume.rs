@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use super::plan::Plan;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{TimestampMs, TopicPartition};
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -20,7 +19,7 @@ impl Attempt {
             at: plan.at,
             fingerprints: partitions
                 .map(|it| (it.name.clone(), it.fingerprint()))
-                .cold_collect(),
+                .collect(),
         }
     }
 

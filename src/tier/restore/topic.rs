@@ -15,7 +15,6 @@ use super::{OnProgress, RestoreError};
 use crate::catalog::Catalog;
 use crate::format::names::Folder;
 use crate::store::Objects;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::Overrides;
 use klamm_base::ids::{TimestampMs, TopicId, TopicPartition};
 use klamm_base::metadata::deleted_topics::DeletedTopic;
@@ -276,7 +275,7 @@ impl TopicPlan {
             configs: configs
                 .iter()
                 .map(|(key, value)| (key.to_string(), value.to_string()))
-                .cold_collect(),
+                .collect(),
             replicas: topic
                 .partitions
                 .iter()

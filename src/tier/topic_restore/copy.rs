@@ -15,7 +15,6 @@ use super::{Step, batches};
 use crate::Tier;
 use crate::restore::{Piece, RestoreError, TopicPlan};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::events::{Event, Kind};
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, TopicId, TopicPartition};
 use klamm_base::metadata::restores::TopicRestore;
@@ -211,7 +210,7 @@ impl Job {
             )
         });
         let results = client
-            .set_share_offsets(group, &starts.cold_collect::<BTreeMap<_, _>>())
+            .set_share_offsets(group, &starts.collect::<BTreeMap<_, _>>())
             .await?;
         Ok(results.into_values().find_map(Result::err))
     }

@@ -21,7 +21,6 @@ use tracing::{debug, warn};
 use self::copy::Job;
 use crate::troubles::Failing;
 use crate::{CONTROLLER_TIMEOUT, Tier};
-use klamm_base::cold::ColdSort;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::{LeaderEpoch, TopicId};
 use klamm_base::metadata::MetadataImage;
@@ -148,7 +147,7 @@ impl Tier {
 
     /// Forgets the failures of other steps, and raises the concerns. Returns the steps that do not pause.
     fn review_failures(&self, image: &MetadataImage, mut own: Vec<Work>) -> Vec<Work> {
-        own.cold_sort();
+        own.sort();
         let now = self.broker.clock.mono();
         {
             let mut failures = self.topic_restores.failures.lock();
@@ -192,7 +191,7 @@ impl Tier {
 
     /// A step that the controller does not accept is done again, which copies nothing twice.
     async fn report_steps(&self, mut done: Vec<(Work, LeaderEpoch)>) {
-        done.cold_sort();
+        done.sort();
         for steps in done.chunk_by(|(a, _), (b, _)| a.0 == b.0) {
             let mut request = ReportRestoreRequest {
                 broker_id: self.broker.id,

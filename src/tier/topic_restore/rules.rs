@@ -1,7 +1,6 @@
 //! Decides whether a topic may be restored, and with which configs. Pure.
 
 use klamm_base::audit::topic::AUDIT;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::{Overrides, TopicConfig};
 use klamm_base::coordinator_topics;
 use klamm_base::ids::{TimestampMs, TopicId};
@@ -87,7 +86,7 @@ pub(super) fn check_names(
 pub(super) fn own_configs(image: &MetadataImage, topic: &str) -> Overrides {
     let own = image.configs().get(ResourceType::Topic, topic).iter();
     own.map(|(key, value)| (key.to_string(), value.to_string()))
-        .cold_collect()
+        .collect()
 }
 
 /// The configs of the new topic. Throttles name replicas that it does not have.

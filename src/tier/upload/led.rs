@@ -11,7 +11,6 @@ use super::progress::{Tail, missing_tail, obstacle, reached};
 use crate::format::names::{Kind, Object};
 use crate::format::point::Saved;
 use crate::troubles::Failing;
-use klamm_base::cold::ColdSort;
 use klamm_base::time::Mono;
 use klamm_replica::partition::{Partition, UploadState};
 use klamm_storage::Cut;
@@ -224,7 +223,7 @@ impl Led {
                     .any(|(_, known)| known.binary_search_by_key(&key(it), key).is_ok())
             };
             let mut new: Vec<Object> = garbage.into_iter().filter(|it| !is_known(it)).collect();
-            new.cold_sort_by_key(key);
+            new.sort_by_key(key);
             if !new.is_empty() {
                 self.garbage.push_back((now + delay, new));
             }

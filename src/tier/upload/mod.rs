@@ -51,7 +51,6 @@ use crate::format::names::Folder;
 use crate::locks::{LED, Ranked};
 use crate::pace::Pace;
 use crate::troubles::Failing;
-use klamm_base::cold::ColdSort;
 use klamm_base::memory::Share;
 use klamm_base::tasks::Subtasks;
 
@@ -240,7 +239,7 @@ impl Tier {
             }
             has_work || must_list || led.is_awake(moment)
         });
-        queue.cold_sort();
+        queue.sort();
         queue.into_iter().map(|it| (it.0, it.3)).collect()
     }
 

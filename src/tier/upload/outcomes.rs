@@ -4,7 +4,6 @@
 use std::collections::{HashMap, HashSet};
 
 use crate::format::manifest::{Manifest, Unmarked};
-use klamm_base::cold::ColdSort;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{Offset, ProducerEpoch, ProducerId};
 use klamm_protocol::record::batches::Batch;
@@ -96,7 +95,7 @@ impl Outcomes {
                 });
             }
         }
-        self.aborted.cold_sort_by_key(|txn| txn.first_offset);
+        self.aborted.sort_by_key(|txn| txn.first_offset);
         if has_bug(Bug::MissingAbortedTransaction) {
             self.aborted.pop();
         }

@@ -18,7 +18,6 @@ use super::resource::{Refused, Resource};
 use super::settings::{Overrides, Settings};
 use super::topic::TopicConfig;
 use super::{unsupported, uploads};
-use crate::cold::ColdCollect;
 
 /// `AlterConfigOp.OpType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,7 +162,7 @@ pub fn new_topic(
     Ok(changes
         .into_iter()
         .filter_map(|change| Some((change.name, change.value?)))
-        .cold_collect())
+        .collect())
 }
 
 fn refuse_duplicates<'a>(names: impl Iterator<Item = &'a str>) -> Result<(), Refused> {

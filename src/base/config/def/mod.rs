@@ -16,7 +16,6 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use super::key::{Allowed, Key};
-use crate::cold::ColdCollect;
 use crate::nearest::nearest;
 
 pub mod audit;
@@ -117,7 +116,7 @@ impl Scope {
     }
 
     pub fn find(&self, name: &str) -> Option<&'static Key> {
-        let index = || self.keys().map(|key| (key.name, key)).cold_collect();
+        let index = || self.keys().map(|key| (key.name, key)).collect();
         self.by_name.get_or_init(index).get(name).copied()
     }
 

@@ -14,7 +14,6 @@ use super::listener_keys::{find, listener_in, name_of_variable, stored_name};
 use super::placeholder::Providers;
 use super::problem::{Place, Problem, Problems, SourceFile};
 use super::settings::{Fixed, Settings};
-use crate::cold::ColdSort;
 use crate::home;
 
 /// The texts that configure a node.
@@ -85,7 +84,7 @@ pub fn load(inputs: Inputs) -> Result<Settings, Problems> {
         ));
     }
     let mut environment = inputs.environment;
-    environment.cold_sort();
+    environment.sort();
     let home = environment
         .iter()
         .find_map(|(name, value)| (name == "HOME").then(|| value.clone()));

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cold::ColdCollect;
 use crate::config::broker::BrokerConfig;
 use crate::config::check::{HIDDEN, elements_of, without_url_secrets};
 use crate::config::def::BROKER;
@@ -209,9 +208,7 @@ pub(super) fn of_node(settings: &Settings, config: &BrokerConfig) -> Values {
     };
     let value = |guard: &Guard| first_set(settings, guard.key, [guard.key.to_owned()]);
     let guards = OF_NODE.iter().filter(applies);
-    guards
-        .map(|it| (it.key.to_owned(), value(it)))
-        .cold_collect()
+    guards.map(|it| (it.key.to_owned(), value(it))).collect()
 }
 
 pub(super) fn of_listener(settings: &Settings, name: &str, security: &ListenerSecurity) -> Values {

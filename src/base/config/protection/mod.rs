@@ -17,7 +17,6 @@ use super::broker::BrokerConfig;
 use super::http_addresses::SECURITY_LISTENER;
 use super::listeners::Protocol;
 use super::settings::Settings;
-use crate::cold::{ColdCollect, ColdSort};
 
 /// The name of the protection among the values that a node publishes.
 pub const PUBLISHED_AS: &str = "protection";
@@ -156,7 +155,7 @@ impl Protection {
             http: Some(http),
             super_users: Some(config.authorizer.super_users.clone()).filter(|it| !it.is_empty()),
             node: guards::of_node(settings, &config),
-            listeners: all.cold_collect(),
+            listeners: all.collect(),
             has_chosen_listeners: settings.has_chosen_listeners(),
             node_listener: listeners[config.node_listener()].name.clone(),
         }
@@ -233,7 +232,7 @@ impl Protection {
             losses.extend(login.or_else(|| self.open_listener(before, OfListener::has_tls, "TLS")));
         }
         losses.extend(self.other_http_listener(before, standard));
-        losses.cold_sort();
+        losses.sort();
         losses.dedup();
         losses
     }

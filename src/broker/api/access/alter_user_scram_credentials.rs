@@ -12,7 +12,6 @@ use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::ApiError;
-use klamm_base::cold::ColdCollect;
 use klamm_controller::MAX_RECORDS_PER_USER_OP;
 
 pub fn handle(
@@ -21,7 +20,7 @@ pub fn handle(
 ) -> Reply<AlterUserScramCredentialsResponse> {
     let deleted = request.deletions.iter().map(|deletion| &deletion.name);
     let set = request.upsertions.iter().map(|upsertion| &upsertion.name);
-    let users: BTreeSet<StrBytes> = deleted.chain(set).cloned().cold_collect();
+    let users: BTreeSet<StrBytes> = deleted.chain(set).cloned().collect();
     let count = request.deletions.len() + request.upsertions.len();
     if let Err(error) = ApiError::check_limit(count, MAX_RECORDS_PER_USER_OP, "credentials") {
         return Reply::Now(refused(users, &error));

@@ -13,7 +13,6 @@ use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::metadata::access::{AccessImage, QuotaEntity, QuotaLimits, QuotaName};
 
 pub fn handle(
@@ -71,7 +70,7 @@ fn describe(
         ));
     }
     let matches = |entity: &QuotaEntity| {
-        let set: BTreeMap<_, _> = entity.set_parts().cold_collect();
+        let set: BTreeMap<_, _> = entity.set_parts().collect();
         let has = |(kind, wanted): (&&str, &Wanted)| match (set.get(kind), wanted) {
             (Some(name), Wanted::Name(wanted)) => *name == wanted,
             (Some(_), Wanted::Any) => true,

@@ -9,7 +9,6 @@ use crate::api::audit::{OpenChange, error_name};
 use crate::api::authorization::CLUSTER_NAME;
 use crate::api::table::requests::*;
 use klamm_base::audit::Resource;
-use klamm_base::cold::ColdSort;
 use klamm_base::config::secrets;
 use klamm_base::metadata::access::AclOperation::{
     Alter, AlterConfigs, Create, CreateTokens, Delete, Read,
@@ -321,7 +320,7 @@ impl Change for AlterClientQuotasRequest {
 fn quota_name<'a>(parts: impl Iterator<Item = (&'a str, Option<&'a str>)>) -> String {
     let mut parts =
         Vec::from_iter(parts.map(|(kind, name)| format!("{kind}={}", name.unwrap_or("<default>"))));
-    parts.cold_sort();
+    parts.sort();
     joined(parts)
 }
 

@@ -13,7 +13,6 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::NO_LEADER;
 use klamm_base::metadata::{BrokerRegistration, Roles};
 use klamm_protocol::voters::ALL_NODES_TAG;
@@ -64,7 +63,7 @@ fn describe(cx: &Context, request: &DescribeClusterRequest) -> DescribeClusterRe
                 .with_port(broker.port)
                 .with_rack(broker.rack)
                 .with_is_fenced(node.fenced)
-                .with_unknown_tagged_fields(roles.into_iter().cold_collect())
+                .with_unknown_tagged_fields(roles.into_iter().collect())
         });
     let brokers: Vec<_> = told.collect();
     // Every broker accepts administrative requests. The client can reach this one.

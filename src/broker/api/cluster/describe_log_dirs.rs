@@ -20,7 +20,6 @@ use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::TopicPartition;
 use klamm_base::tasks::{blocking, catching};
 use klamm_protocol::supplement::{CompactionLag, DescribeLogDirsResponse, FullDisk};
@@ -90,7 +89,7 @@ fn describe(
         .into_iter()
         .filter(|log| is_asked_for(log.partition()))
         .collect();
-    all.cold_sort_by(|a, b| a.partition().cmp(b.partition()));
+    all.sort_by(|a, b| a.partition().cmp(b.partition()));
     let config = broker.config();
     let configured = config.node.data_dirs();
     let results = configured.iter().map(|path| {

@@ -15,7 +15,6 @@ mod verification;
 
 use super::session::Session;
 use crate::cluster_view::endpoints::Reachable;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{BrokerId, NO_LEADER};
 use klamm_base::metadata::MetadataImage;
 
@@ -25,7 +24,7 @@ pub(super) fn leaders(
     image: &MetadataImage,
     mut leaders: Vec<BrokerId>,
 ) -> impl Iterator<Item = Reachable> {
-    leaders.cold_sort();
+    leaders.sort();
     leaders.dedup();
     let known = leaders.into_iter().filter(|id| *id != NO_LEADER);
     known.filter_map(|id| {

@@ -16,7 +16,6 @@ use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::metadata::access::AclOperation::Describe;
 use klamm_base::metadata::access::AclResourceType::{Group, Topic};
 
@@ -60,7 +59,7 @@ fn may_see_topics(session: &Session, group: &DescribedGroup) -> bool {
     let topics: BTreeSet<&str> = assigned
         .flat_map(|assignment| &assignment.topic_partitions)
         .map(|topic| &**topic.topic_name)
-        .cold_collect();
+        .collect();
     topics
         .into_iter()
         .all(|topic| session.may(Describe, Topic, topic))

@@ -10,7 +10,6 @@ use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::events::{Event, Kind};
 use klamm_base::metadata::access::AclOperation::{Delete, Read};
 use klamm_base::metadata::access::AclResourceType::Topic;
@@ -44,7 +43,7 @@ async fn delete(
     let known: BTreeSet<_> = (begun.values().map(|it| it.topic.id))
         .chain(state.initializing_topics.iter().map(|it| it.topic_id))
         .chain(state.deleting_topics.iter().map(|it| it.topic_id))
-        .cold_collect();
+        .collect();
     let (mut ids, mut results) = (BTreeSet::new(), Vec::new());
     let mut event = Event::new(Kind::OffsetsDeleted, "The start offsets were deleted.");
     for topic in request.topics {

@@ -23,7 +23,6 @@ use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
 use crate::cluster_view::topics::{is_internal, is_internal_topic};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{self, NO_LEADER};
 use klamm_base::metadata::access::AclOperation::Describe;
 use klamm_base::metadata::access::AclResourceType::Topic;
@@ -48,11 +47,7 @@ pub fn handle(
         left: request.response_partition_limit.clamp(1, MOST_PARTITIONS) as usize,
         response: DescribeTopicPartitionsResponse::default(),
     };
-    let named: BTreeSet<&str> = request
-        .topics
-        .iter()
-        .map(|topic| &**topic.name)
-        .cold_collect();
+    let named: BTreeSet<&str> = request.topics.iter().map(|topic| &**topic.name).collect();
     if page.is_cursor_wrong(&named) {
         return Reply::Now(invalid_request(&request));
     }

@@ -17,7 +17,6 @@ pub use advertised::Advertised;
 pub use container::reached_at;
 
 use crate::Broker;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::listeners::{AdvertisedHost, AdvertisedListener};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{BrokerRegistration, Endpoint, MetadataImage};
@@ -138,7 +137,7 @@ fn addresses_of_nodes(
             let endpoint = broker.endpoint(name).or(broker.endpoints.first())?;
             Some((broker.id, Address::new(&*endpoint.host, endpoint.port)))
         })
-        .cold_collect()
+        .collect()
 }
 
 /// The host that a listener is registered with: the advertised one, else the bound address. For all

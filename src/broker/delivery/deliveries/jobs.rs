@@ -8,7 +8,6 @@ use super::{Deliveries, INCOMPLETE_MAX};
 use crate::delivery::labels::Label;
 use crate::delivery::runs::{Class, Run, State};
 use crate::delivery::schedule::Pair;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::time::Mono;
 use klamm_base::unaccepted::Reason;
@@ -41,7 +40,7 @@ impl Deliveries {
         });
         let others = begun.flat_map(|(first, run)| first..run.end);
         let mut offsets = Vec::from_iter(waiting.keys().copied());
-        offsets.cold_sort_by_key(|offset| Reverse(waiting[offset]));
+        offsets.sort_by_key(|offset| Reverse(waiting[offset]));
         offsets.extend(others.filter(|offset| !waiting.contains_key(offset)));
         let unfinished = offsets.iter().take(limit);
         let schedule = self.admission.as_ref().and_then(|it| it.schedule.as_ref());
@@ -61,7 +60,7 @@ impl Deliveries {
 
     fn waiting_by_blocker(&self) -> BTreeMap<Offset, usize> {
         let admission = self.admission.iter();
-        admission.flat_map(|it| it.order.blockers()).cold_collect()
+        admission.flat_map(|it| it.order.blockers()).collect()
     }
 
     fn job(&self, offset: Offset, waiting: &BTreeMap<Offset, usize>, now: Now) -> Option<Job> {

@@ -3,7 +3,6 @@
 
 use std::collections::HashMap;
 
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
 
@@ -27,9 +26,9 @@ fn choose<'a>(nodes: impl Iterator<Item = (BrokerId, Option<&'a str>, bool)>) ->
         (is_fenced, *place, id)
     });
     let mut ranked: Vec<_> = ranked.collect();
-    ranked.cold_sort();
+    ranked.sort();
     let mut chosen: Vec<BrokerId> = ranked.iter().take(MOST).map(|(_, _, id)| *id).collect();
-    chosen.cold_sort();
+    chosen.sort();
     chosen
 }
 

@@ -24,7 +24,6 @@ use tokio_util::task::TaskTracker;
 use self::streaming::fetchers_per_disk;
 use self::task::Task;
 use crate::Broker;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::TopicImage;
@@ -103,7 +102,7 @@ impl Following {
             fetchers
                 .report_start((topic, partition))
                 .into_iter()
-                .cold_collect()
+                .collect()
         });
     }
 

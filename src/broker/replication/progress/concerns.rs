@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use crate::Broker;
-use klamm_base::cold::ColdSort;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_protocol::node_state::NO_SUCCESSOR;
@@ -113,6 +112,6 @@ fn by_cause(own: BrokerId, fails: &str, partitions: &[Troubled]) -> Vec<(String,
 
 fn nodes(ids: &[BrokerId]) -> String {
     let mut ids = ids.to_vec();
-    ids.cold_sort();
+    ids.sort();
     Vec::from_iter(ids.iter().map(|id| format!("node {id}"))).join(" and ")
 }

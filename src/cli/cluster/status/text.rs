@@ -1,7 +1,6 @@
 //! The status as text. That of a large cluster is shortened to fit on a screen.
 
 use crate::output::{Table, or_dash};
-use klamm_base::cold::ColdSort;
 use klamm_base::visible::escaped;
 use klamm_client::status::judgement::{Kind, NodeStatus, Problem, Status};
 use klamm_client::status::tolerance::{RackStatus, some_of};
@@ -41,7 +40,7 @@ pub fn of(status: &Status, shows_all: bool) -> String {
         text.push_str(&totals(&status.nodes));
         let votes = |node: &NodeStatus| matches!(node.role, "controller" | "voter");
         nodes.retain(|node| state(node) != "ok" || votes(node));
-        nodes.cold_sort_by_key(|node| (!votes(node), node.state == "behind"));
+        nodes.sort_by_key(|node| (!votes(node), node.state == "behind"));
         nodes.truncate(limits.nodes);
     }
     if !nodes.is_empty() {

@@ -4,7 +4,6 @@
 
 use super::demands::AUTHORIZER;
 use crate::config_import::{Given, listeners};
-use klamm_base::cold::ColdSort;
 use klamm_base::config::listeners::Listener;
 
 pub(super) const SEEDS: &str = "controller.quorum.bootstrap.servers";
@@ -93,7 +92,7 @@ fn controllers(given: &mut Given) -> Option<(&'static str, Vec<String>)> {
     let voters = listeners::elements(&voters).map(|it| it.split_once('@').unwrap_or(("", it)));
     let mut voters: Vec<_> = voters.map(|(id, at)| (id.parse().ok(), at)).collect();
     // The first address creates the cluster, so all nodes need the same order.
-    voters.cold_sort();
+    voters.sort();
     let is_single = matches!(voters[..], [(id, _)] if id == node_id(given).or(Some(1)));
     let addresses = voters.iter().map(|(_, at)| (*at).to_owned());
     (!is_single).then(|| (VOTERS, addresses.collect()))

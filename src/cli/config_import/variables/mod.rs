@@ -14,7 +14,6 @@ pub use self::cluster::is_open_secret;
 pub use self::demands::Demands;
 use self::names::{CLUSTER_IDS, Meaning};
 use super::{Conversion, Given, Kept, REJECTED, listeners};
-use klamm_base::cold::ColdSort;
 use klamm_base::config::def::BROKER;
 use klamm_base::config::listener_keys::find;
 use klamm_base::config::load::Translated;
@@ -77,7 +76,7 @@ impl Translator<'_> {
         let (mut given, mut users) = (Given::new(), None);
         let mut sorted: Vec<_> = environment.iter().collect();
         sorted.retain(|(name, _)| name != TOPICS && name != TOPICS_SEPARATOR);
-        sorted.cold_sort();
+        sorted.sort();
         for (variable, value) in sorted {
             let meaning = names::meaning(variable, value.trim());
             if let Some(Meaning::Users(_)) = meaning {

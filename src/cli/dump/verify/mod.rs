@@ -10,7 +10,6 @@ use super::quorum;
 use crate::dump::kind::METADATA_DIR;
 use crate::error::{CliError, Result};
 use crate::output::Format;
-use klamm_base::cold::ColdSort;
 use klamm_base::disk::RealDisk;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_client::words::{plural, size};
@@ -157,14 +156,14 @@ fn collect(
     }
     // The directory of a partition without any log file is a partition, too.
     if !bases.is_empty() || promised.end_of(path) > 0 {
-        bases.cold_sort();
+        bases.sort();
         partitions.push(Partition {
             dir: path.to_owned(),
             bases,
             bytes,
         });
     }
-    dirs.cold_sort();
+    dirs.sort();
     // Directories that are being deleted may be incomplete. Set-aside records belong to no log.
     let live =
         |dir: &PathBuf| !dir.to_string_lossy().ends_with("-delete") && !dir.ends_with(SET_ASIDE);

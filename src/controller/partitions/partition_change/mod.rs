@@ -22,7 +22,6 @@ use std::collections::BTreeSet;
 use uuid::Uuid;
 
 pub use self::hand_over::LeaderState;
-use klamm_base::cold::ColdSort;
 use klamm_base::config::replicas::MinIsr;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicId};
@@ -316,12 +315,12 @@ impl<'a> PartitionChangeBuilder<'a> {
             last_known.retain(|r| {
                 !isr.contains(r) && replicas.contains(r) && Some(*r) != self.incomplete
             });
-            last_known.cold_sort();
+            last_known.sort();
             last_known.dedup();
         }
         self.elr
             .retain(|r| !isr.contains(r) && replicas.contains(r) && Some(*r) != unclean);
-        self.elr.cold_sort();
+        self.elr.sort();
     }
 
     fn clear_elrs(&mut self) {

@@ -21,7 +21,6 @@ use std::collections::BTreeSet;
 use self::seats::{Aim, Seats};
 use super::members::{Members, Rules};
 use super::raft::VoterKey;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::BrokerId;
 
 pub type Voters = BTreeSet<VoterKey>;
@@ -62,7 +61,7 @@ pub fn next_change(
         let left: BTreeSet<VoterKey> = others
             .filter(|key| seats.is_replaced(key))
             .copied()
-            .cold_collect();
+            .collect();
         (!left.is_empty()).then_some(Change::Remove(left))
     })
 }
@@ -78,7 +77,7 @@ pub fn wrong_change(
         let view = members.get(key);
         view.is_some_and(|view| view.silent_for >= rules.patience(key.id))
     };
-    let mut next: Voters = current.iter().copied().filter(is_lost).cold_collect();
+    let mut next: Voters = current.iter().copied().filter(is_lost).collect();
     next.insert(leader);
     (next.len() > 1 && next != *current).then(|| Change::Voters(next, "a voter is silent".into()))
 }
@@ -137,7 +136,7 @@ fn step_towards(seats: &Seats, next: Voters, aim: Aim) -> Option<Change> {
             }
             // Only a voter can take the lead.
             match next.len() {
-                ..3 => next.iter().copied().chain([seats.leader]).cold_collect(),
+                ..3 => next.iter().copied().chain([seats.leader]).collect(),
                 size => seats.fill_with_leader(size, aim),
             }
         }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use crate::quorum::members::{MemberView, Members, Rules};
 use crate::quorum::raft::VoterKey;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::metadata::{Roles, Voting};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +69,7 @@ impl<'a> Seats<'a> {
                 && rules.voting(key.id) != Voting::Never
         };
         let mut brokers: Vec<_> = current.iter().filter(has_wrong_role).copied().collect();
-        brokers.cold_sort_by_key(|key| !seats.is_ready(key));
+        brokers.sort_by_key(|key| !seats.is_ready(key));
         let lacking = odd(rules.count.min(current.len())).saturating_sub(pool.len());
         pool.extend(brokers.get(..lacking).unwrap_or_default());
         seats.pool = pool;
@@ -169,11 +168,7 @@ impl<'a> Seats<'a> {
     /// The same if the leader must stay for now.
     pub fn fill_with_leader(&self, size: usize, aim: Aim) -> BTreeSet<VoterKey> {
         let added = self.pool.iter().filter(|key| self.is_added_by_hand(key));
-        self.fill_up(
-            added.copied().chain([self.leader]).cold_collect(),
-            size,
-            aim,
-        )
+        self.fill_up(added.copied().chain([self.leader]).collect(), size, aim)
     }
 
     fn fill_up(&self, mut chosen: BTreeSet<VoterKey>, size: usize, aim: Aim) -> BTreeSet<VoterKey> {

@@ -23,7 +23,6 @@ use self::format::{HEADER_LEN, a_later_append_follows, header, next_index, scan,
 use self::space::{RESERVE, Room, is_full, is_full_disk, reserve};
 use crate::quorum::error::QuorumError;
 use crate::quorum::raft::{Entry, LogId};
-use klamm_base::cold::ColdSort;
 use klamm_base::disk::{Disk, DiskFile, OpenMode};
 
 pub(in crate::quorum) mod format;
@@ -96,7 +95,7 @@ impl MetadataLog {
             .iter()
             .filter_map(|entry| entry.name.strip_suffix(".log")?.parse().ok())
             .collect();
-        first_indexes.cold_sort();
+        first_indexes.sort();
         let mut log = Self {
             disk,
             dir: dir.to_owned(),

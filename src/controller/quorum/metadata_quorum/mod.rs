@@ -33,7 +33,6 @@ use crate::quorum::state_machine::{MetadataChange, StateMachine};
 use crate::quorum::timeouts::Timeouts;
 use crate::quorum::voter_files::{RECOVERING, VoterFiles, read_held};
 use crate::quorum::{callbacks, heartbeat, standby, troubles};
-use klamm_base::cold::ColdCollect;
 use klamm_base::disk::Disk;
 use klamm_base::ids::{BrokerId, Offset};
 use klamm_base::metadata::{Applied, MetadataImage, RecordBatch, uuid64};
@@ -364,7 +363,7 @@ impl MetadataQuorum {
             log_end: next(metrics.last_log_index),
             voters: voters.iter().copied().map(node).collect(),
             learners: learners.map(node).collect(),
-            states: states.filter(|(key, _)| *key != shared.key).cold_collect(),
+            states: states.filter(|(key, _)| *key != shared.key).collect(),
             members,
         }
     }

@@ -31,7 +31,6 @@ pub use self::report::{LogReport, NodeReport, Outcome, PartitionReport, Report};
 use super::error::QuorumError;
 use super::snapshot_file::SnapshotDir;
 use super::voter_files::{RECOVERING, VoterFiles};
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::disk::{Disk, OpenMode};
 use klamm_base::ids::BrokerId;
 use klamm_network::connection::Address;
@@ -65,7 +64,7 @@ impl Recovery {
     ) -> Result<Self, RecoveryError> {
         let nodes = nodes.iter().map(|dirs| StoppedNode::read(&disk, dirs));
         let mut nodes = nodes.collect::<Result<Vec<_>, _>>()?;
-        nodes.cold_sort_by_key(|node| std::cmp::Reverse(node.metadata.last));
+        nodes.sort_by_key(|node| std::cmp::Reverse(node.metadata.last));
         let plan = Plan::new(&nodes, wish)?;
         Ok(Self { disk, nodes, plan })
     }
@@ -92,7 +91,7 @@ impl Recovery {
             let members = metadata.members.nodes().filter(|(key, _)| key.id == *id);
             let joined = members.filter_map(|(_, node)| node.address());
             let joined = joined.map(|Address { host, port }| (host, port));
-            (*id, registered.chain(joined).cold_collect())
+            (*id, registered.chain(joined).collect())
         };
         others.map(addresses).collect()
     }

@@ -14,7 +14,6 @@ use crate::quorum::log::format::{a_later_append_follows, next_index, parse_frame
 use crate::quorum::raft::{Entry, LogId, Membership, VoterKey};
 use crate::quorum::snapshot_file::SnapshotDir;
 use crate::quorum::voter_files::{RECOVERING, read_held, read_voter_file};
-use klamm_base::cold::ColdSort;
 use klamm_base::disk::{Disk, LockAttempt};
 use klamm_base::ids::TopicPartition;
 use klamm_base::metadata::{MetadataDelta, MetadataImage};
@@ -136,7 +135,7 @@ impl Metadata {
                 ))
             })
             .collect();
-        segments.cold_sort();
+        segments.sort();
         for (n, (first, path)) in segments.iter().enumerate() {
             let next = segments.get(n + 1).map(|(first, _)| *first);
             if next.is_none_or(|next| next > next_index(&metadata.last)) {

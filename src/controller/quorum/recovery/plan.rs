@@ -15,7 +15,6 @@ use crate::quorum::elections::is_majority;
 use crate::quorum::history::next_generation;
 use crate::quorum::log::format::next_index;
 use crate::quorum::raft::{LogId, Membership, StoredMembership, Vote, VoterKey, VoterNode};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER, TopicPartition};
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::metadata::snapshot::{self, LoadError, SnapshotHeader, SnapshotLoader};
@@ -92,7 +91,7 @@ impl Plan {
 }
 
 fn check_given(nodes: &[StoppedNode], wish: &Wish) -> Result<(), RecoveryError> {
-    let ids: BTreeSet<BrokerId> = nodes.iter().map(|node| node.key.id).cold_collect();
+    let ids: BTreeSet<BrokerId> = nodes.iter().map(|node| node.key.id).collect();
     if ids.len() < nodes.len() {
         return Err(refused(
             "two of the directories belong to the same node id",
@@ -107,7 +106,7 @@ fn check_given(nodes: &[StoppedNode], wish: &Wish) -> Result<(), RecoveryError> 
         ));
     }
     let clusters = nodes.iter().map(|node| &node.dirs[0].1.cluster_id);
-    if clusters.cold_collect::<BTreeSet<_>>().len() > 1 && !is_half_new {
+    if clusters.collect::<BTreeSet<_>>().len() > 1 && !is_half_new {
         return Err(refused(
             "the directories belong to different clusters",
             "give only nodes of one cluster",
@@ -121,9 +120,9 @@ impl<'a> Survivors<'a> {
         let metadata = &given[0].metadata;
         let is_absent = |id: &BrokerId| given.iter().all(|node| node.key.id != *id);
         let members = metadata.members.nodes().map(|(key, _)| key.id);
-        let members: BTreeSet<BrokerId> = members.filter(is_absent).cold_collect();
+        let members: BTreeSet<BrokerId> = members.filter(is_absent).collect();
         let registered = metadata.image.brokers().keys().copied().filter(is_absent);
-        let absent: BTreeSet<BrokerId> = registered.chain(members.clone()).cold_collect();
+        let absent: BTreeSet<BrokerId> = registered.chain(members.clone()).collect();
         let voters: Vec<BrokerId> = metadata.members.voter_ids().map(|key| key.id).collect();
         // A minority of the voters may remain, with records that no other node has.
         let is_unclear =
@@ -140,7 +139,7 @@ impl<'a> Survivors<'a> {
         }
         let named = wish
             .lost
-            .unwrap_or_else(|| voters.into_iter().filter(is_absent).cold_collect());
+            .unwrap_or_else(|| voters.into_iter().filter(is_absent).collect());
         if let Some(id) = named.iter().find(|id| !absent.contains(id)) {
             return Err(refused(
                 format!("node {id} is not one of the other nodes of the cluster"),
@@ -152,9 +151,7 @@ impl<'a> Survivors<'a> {
             false => &members - &named,
         };
         let voters = metadata.members.voter_ids();
-        let voters: BTreeSet<VoterKey> = voters
-            .filter(|it| returning.contains(&it.id))
-            .cold_collect();
+        let voters: BTreeSet<VoterKey> = voters.filter(|it| returning.contains(&it.id)).collect();
         if is_majority(metadata.members.get_joint_config(), &voters) {
             return Err(refused(
                 "a majority of the voters is not lost, so the cluster needs no recovery",
@@ -198,7 +195,7 @@ impl<'a> Survivors<'a> {
             let known = before.get_node(&key).filter(|_| !self.is_new_cluster);
             (key, known.cloned().unwrap_or_default())
         };
-        let nodes: BTreeMap<VoterKey, VoterNode> = keys.map(node).cold_collect();
+        let nodes: BTreeMap<VoterKey, VoterNode> = keys.map(node).collect();
         Membership::new(vec![BTreeSet::from([self.given[0].key])], nodes)
     }
 
@@ -310,7 +307,7 @@ impl<'a> Survivors<'a> {
             .iter()
             .chain(partition.elr())
             .chain(last_known);
-        let all: BTreeSet<BrokerId> = all.copied().cold_collect();
+        let all: BTreeSet<BrokerId> = all.copied().collect();
         all.into_iter().collect()
     }
 

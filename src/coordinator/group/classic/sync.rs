@@ -11,7 +11,6 @@ use crate::group::classic::step::Step;
 use crate::group::timer::Timer;
 use crate::shard::RequestId;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdCollect;
 
 impl ClassicGroup {
     pub fn sync(&mut self, step: &mut Step<'_>, id: RequestId, request: SyncGroupRequest) {
@@ -77,7 +76,7 @@ impl ClassicGroup {
             .assignments
             .iter()
             .map(|it| (&it.member_id, &it.assignment))
-            .cold_collect();
+            .collect();
         for member in self.members_mut() {
             // Copied, so that a member does not keep the whole request in memory.
             member.assignment = assigned

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use kafka_protocol::protocol::StrBytes;
 
 use crate::group::record::member::Partition;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::TopicId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,15 +74,11 @@ impl Subscriber<'_> {
 
 /// All partitions of topics with subscribers.
 fn all(members: &[Subscriber<'_>], topics: &BTreeMap<TopicId, i32>) -> BTreeSet<Partition> {
-    let subscribed: BTreeSet<TopicId> = members
-        .iter()
-        .flat_map(|m| &m.topics)
-        .copied()
-        .cold_collect();
+    let subscribed: BTreeSet<TopicId> = members.iter().flat_map(|m| &m.topics).copied().collect();
     let partitions = |topic: TopicId| {
         (0..topics.get(&topic).copied().unwrap_or(0)).map(move |partition| (topic, partition))
     };
-    subscribed.into_iter().flat_map(partitions).cold_collect()
+    subscribed.into_iter().flat_map(partitions).collect()
 }
 
 /// Every member subscribes to the same topics.
@@ -105,11 +100,11 @@ fn even(members: &[Subscriber<'_>], topics: &BTreeMap<TopicId, i32>) -> Vec<BTre
         for partition in &kept {
             free.remove(partition);
         }
-        assigned.push(kept.cold_collect::<BTreeSet<_>>());
+        assigned.push(kept.into_iter().collect::<BTreeSet<_>>());
     }
     // Members with room get partitions of all topics in turn.
     let mut free: Vec<Partition> = free.into_iter().collect();
-    free.cold_sort_by_key(|(topic, partition)| (*partition, *topic));
+    free.sort_by_key(|(topic, partition)| (*partition, *topic));
     let mut free = free.into_iter();
     for own in &mut assigned {
         let room = least.saturating_sub(own.len());
@@ -150,7 +145,7 @@ fn balanced(
     };
     // Topics with few subscribers first: the others have more choice.
     let mut free: Vec<Partition> = free.into_iter().collect();
-    free.cold_sort_by_key(|(topic, partition)| (subscribers[topic].len(), *partition, *topic));
+    free.sort_by_key(|(topic, partition)| (subscribers[topic].len(), *partition, *topic));
     for partition in free {
         if let Some(n) = least_loaded(&partition.0, &assigned) {
             assigned[n].insert(partition);
@@ -225,7 +220,7 @@ pub fn prefer_own_racks(
 fn range(members: &[Subscriber<'_>], topics: &BTreeMap<TopicId, i32>) -> Vec<BTreeSet<Partition>> {
     let mut order: Vec<usize> = (0..members.len()).collect();
     // Static members first, so that they keep their place after a restart with a new id.
-    order.cold_sort_by_key(|n| {
+    order.sort_by_key(|n| {
         let member = &members[*n];
         (member.instance_id.is_none(), member.instance_id, member.id)
     });

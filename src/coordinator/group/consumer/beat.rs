@@ -31,7 +31,6 @@ use crate::group::record::consumer::{Fact, GroupEpoch, ResolvedRegex, TargetEpoc
 use crate::group::record::member::{Current, Member, MemberState, Owned, Partition, by_topic};
 use crate::group::refusal::refuse;
 use crate::shard::At;
-use klamm_base::cold::ColdCollect;
 use klamm_base::{ApiError, ErrorCode};
 
 /// The decision about a heartbeat.
@@ -88,7 +87,7 @@ pub fn beat(
 fn reported(request: &ConsumerGroupHeartbeatRequest) -> Option<BTreeSet<Partition>> {
     let topics = request.topic_partitions.as_ref()?.iter();
     let partitions = topics.flat_map(|topic| topic.partitions.iter().map(|n| (topic.topic_id, *n)));
-    Some(partitions.cold_collect())
+    Some(partitions.collect())
 }
 
 /// A decision in progress. The group changes only when the records are replayed, so the steps keep

@@ -13,7 +13,6 @@ use super::group::ConsumerGroup;
 use crate::group::record::member::{Member, Partition, by_topic};
 use crate::group::record::owned;
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::metadata::MetadataImage;
 
 /// The groups to describe, with the metadata that has the names of their topics.
@@ -39,7 +38,7 @@ pub fn describe(group: &ConsumerGroup, metadata: &MetadataImage) -> DescribedGro
         .members()
         .filter_map(|(_, member)| member.subscription.assignor.as_ref())
         .collect();
-    votes.cold_sort();
+    votes.sort();
     let preferred = votes.chunk_by(|a, b| a == b).max_by_key(|same| same.len());
     let assignor = preferred.map_or(StrBytes::from_static_str(Assignor::ALL[0].name()), |same| {
         same[0].clone()

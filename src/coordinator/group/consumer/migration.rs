@@ -22,7 +22,6 @@ use crate::group::record::member::{
 use crate::group::record::{Record, fits, owned};
 use crate::group::refusal::refuse;
 use crate::shard::At;
-use klamm_base::cold::ColdCollect;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::{ApiError, ErrorCode};
 
@@ -109,7 +108,7 @@ fn facts_of(classic: &ClassicGroup, at: &At, metadata: &MetadataImage) -> Option
             .into_iter()
             .filter(|it| held.insert(*it))
             .map(|it| (it, epoch))
-            .cold_collect();
+            .collect();
         let current = Current {
             epoch,
             previous_epoch: epoch,
@@ -117,7 +116,7 @@ fn facts_of(classic: &ClassicGroup, at: &At, metadata: &MetadataImage) -> Option
                 true => MemberState::Stable,
                 false => MemberState::UnrevokedPartitions,
             },
-            assigned: assigned.iter().map(|it| (*it, epoch)).cold_collect(),
+            assigned: assigned.iter().map(|it| (*it, epoch)).collect(),
             revoking,
         };
         facts.extend([

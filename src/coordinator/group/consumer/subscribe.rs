@@ -13,7 +13,6 @@ use crate::group::record::consumer::{Fact, ResolvedRegex};
 use crate::group::record::member::{Member, Subscription};
 use crate::group::record::{Record, owned};
 use crate::group::refusal::refuse;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::TimestampMs;
 use klamm_base::{ApiError, ErrorCode};
 
@@ -40,7 +39,7 @@ pub fn update<'a>(
         client_id: owned(&heartbeat.client.id),
         client_host: owned(&heartbeat.client.host),
         topics: match &request.subscribed_topic_names {
-            Some(names) => names.iter().map(|name| owned(name)).cold_collect(),
+            Some(names) => names.iter().map(|name| owned(name)).collect(),
             None => std::mem::take(&mut subscription.topics),
         },
         regex: match &request.subscribed_topic_regex {
@@ -102,7 +101,7 @@ fn resolve(
                 "a subscription keeps its topics, but finds no new ones; change its regular expression"
             );
             let visible = known.topics.iter().filter(|it| (heartbeat.visible.0)(it));
-            Ok(visible.cloned().cold_collect())
+            Ok(visible.cloned().collect())
         }
         (Err(reason), None) => refuse(
             ErrorCode::InvalidRegularExpression,

@@ -11,7 +11,6 @@ use super::group::ConsumerGroup;
 use crate::group::record::consumer::ResolvedRegex;
 use crate::group::record::member::{Partition, Subscription};
 use crate::group::record::owned;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::pattern::{Alphabet, Pattern};
@@ -112,7 +111,7 @@ impl Topics {
         names
             .filter_map(|name| self.ids.get(name))
             .copied()
-            .cold_collect()
+            .collect()
     }
 }
 

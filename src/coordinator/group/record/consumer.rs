@@ -18,7 +18,6 @@ use crate::wire::{
     Reader, put_compact_nullable_string, put_compact_string, put_string, put_unsigned_varint,
     read_value,
 };
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_protocol::fields::Field;
 
@@ -323,7 +322,7 @@ fn read_partitions(value: &mut Reader<'_>) -> Option<Vec<(Partition, Option<i32>
 fn read_target(value: &mut Reader<'_>) -> Option<BTreeSet<Partition>> {
     let partitions = read_partitions(value)?;
     end(value)?;
-    Some(partitions.into_iter().map(|(it, _)| it).cold_collect())
+    Some(partitions.into_iter().map(|(it, _)| it).collect())
 }
 
 fn put_current(out: &mut Vec<u8>, value: &Current) {
@@ -346,7 +345,7 @@ fn read_current(value: &mut Reader<'_>) -> Option<Current> {
         Some(
             partitions
                 .map(|(it, at)| (it, at.unwrap_or(epoch)))
-                .cold_collect(),
+                .collect(),
         )
     };
     let current = Current {

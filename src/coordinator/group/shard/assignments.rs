@@ -10,7 +10,6 @@ use crate::group::consumer::classic_data::{assigned_partitions, read_subscriptio
 use crate::group::consumer::group::ConsumerGroupState;
 use crate::group::record::member::Partition;
 use crate::shard::At;
-use klamm_base::cold::ColdCollect;
 use klamm_base::findings::{Finding, Kind, Severity, advice_for_name};
 use klamm_base::metadata::{MetadataImage, TopicImage};
 use klamm_base::topic_name::validate_topic_name;
@@ -95,7 +94,7 @@ impl Reading {
             let ids = names
                 .iter()
                 .filter_map(|it| metadata.topics().id_of(it))
-                .cold_collect::<BTreeSet<_>>();
+                .collect::<BTreeSet<_>>();
             let mut assigned = assigned_partitions(&member.assignment, metadata)?;
             assigned.retain(|(topic, _)| ids.contains(topic));
             reading.idle_members += usize::from(assigned.is_empty());

@@ -14,7 +14,6 @@ use crate::group::share::group::ShareGroup;
 use crate::group::stored::{Kind, StoredGroup};
 use crate::group::streams::group::StreamsGroup;
 use crate::group::streams::topology::inputs;
-use klamm_base::cold::ColdCollect;
 
 /// A group of any protocol.
 #[derive(Clone, Debug)]
@@ -95,20 +94,15 @@ impl Group {
     pub fn subscribed_topics(&self) -> BTreeSet<&StrBytes> {
         match self {
             _ if self.is_empty() => BTreeSet::new(),
-            Group::Classic(group) => group.subscribed_topics().cold_collect(),
-            Group::Consumer(group) => group.subscribed_topics().cold_collect(),
+            Group::Classic(group) => group.subscribed_topics().collect(),
+            Group::Consumer(group) => group.subscribed_topics().collect(),
             Group::Share(group) => {
                 let members = group.members.values();
                 members
                     .flat_map(|it| &it.metadata.subscribed_topic_names)
-                    .cold_collect()
+                    .collect()
             }
-            Group::Streams(group) => group
-                .topics
-                .subtopologies
-                .iter()
-                .flat_map(inputs)
-                .cold_collect(),
+            Group::Streams(group) => group.topics.subtopologies.iter().flat_map(inputs).collect(),
         }
     }
 

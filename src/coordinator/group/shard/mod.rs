@@ -53,7 +53,6 @@ use crate::shard::{
     At, Effects, Position, RequestId, Shard, TransactionResult, Undecodable, Write,
 };
 use crate::timers::Timers;
-use klamm_base::cold::ColdCollect;
 use klamm_base::events::Event;
 use klamm_base::ids::ProducerId;
 use klamm_base::time::{ExpiryClock, Mono};
@@ -268,7 +267,7 @@ impl Shard for GroupShard {
     fn loaded(&mut self, at: &At) -> Effects<Self> {
         self.expiry_clock = ExpiryClock::new(at.now, at.wall_ms);
         self.restore_sessions(at);
-        self.inherited = self.groups.keys().cloned().cold_collect();
+        self.inherited = self.groups.keys().cloned().collect();
         let Self {
             config,
             groups,

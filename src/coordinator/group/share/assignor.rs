@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::group::{ShareGroup, Width};
 use crate::group::record::share::TargetAssignment;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_protocol::fields::ByTopic;
 
 const USUAL_READERS: usize = 2;
@@ -44,11 +43,11 @@ pub fn assign(group: &ShareGroup, width: Width) -> Vec<TargetAssignment> {
     for topic in initialized {
         let mut subscribers = subscribers[&topic.topic_name].clone();
         // The first ones get the partitions that are left over.
-        subscribers.cold_sort_by_key(|n| loads[*n]);
+        subscribers.sort_by_key(|n| loads[*n]);
         let present: Vec<BTreeSet<i32>> = subscribers
             .iter()
             .map(|n| match previous.get(&(*n, topic.topic_id)) {
-                Some(partitions) => partitions.iter().copied().cold_collect(),
+                Some(partitions) => partitions.iter().copied().collect(),
                 None => BTreeSet::new(),
             })
             .collect();
@@ -72,12 +71,11 @@ fn spread(partitions: &[i32], present: &[BTreeSet<i32>], width: Width) -> Vec<BT
     }
     let readers = width.readers(present.len(), partitions.len());
     let least = readers * partitions.len() / present.len();
-    let mut lacking: BTreeMap<i32, usize> =
-        partitions.iter().map(|it| (*it, readers)).cold_collect();
+    let mut lacking: BTreeMap<i32, usize> = partitions.iter().map(|it| (*it, readers)).collect();
     for (own, present) in assigned.iter_mut().zip(present) {
         // If all members gave away the same partitions, no new member could take them all.
         let mut kept = Vec::from_iter(present.iter().copied());
-        kept.cold_sort_by_key(|partition| Reverse(lacking.get(partition).copied()));
+        kept.sort_by_key(|partition| Reverse(lacking.get(partition).copied()));
         for partition in kept.into_iter().take(least) {
             if let Some(count @ 1..) = lacking.get_mut(&partition) {
                 *count -= 1;

@@ -20,7 +20,6 @@ use crate::group::refusal::{require, require_ids, too_large};
 use crate::group::stored::fits;
 use crate::shard::At;
 use klamm_base::ApiError;
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::ShareGroupConfig;
 use klamm_base::metadata::MetadataImage;
 use klamm_protocol::fields::ByTopic;
@@ -133,7 +132,7 @@ fn update_member(
         .map(|it| it.metadata.clone())
         .unwrap_or_default();
     let names = request.subscribed_topic_names.as_ref().map(|names| {
-        let sorted: BTreeSet<StrBytes> = names.iter().map(|name| owned(name)).cold_collect();
+        let sorted: BTreeSet<StrBytes> = names.iter().map(|name| owned(name)).collect();
         Vec::from_iter(sorted)
     });
     let member = MemberMetadata {

@@ -19,7 +19,6 @@ use crate::group::refusal::{refuse, too_large};
 use crate::group::stored::fits;
 use crate::shard::At;
 use crate::share_state::shard::NO_START;
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::{Offset, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::time::Mono;
@@ -51,13 +50,13 @@ pub enum OffsetChange {
 
 fn add(topics: &mut Vec<NamedPartitions>, all: impl Iterator<Item = NamedPartitions>) {
     let places = topics.iter().enumerate().map(|(n, it)| (it.topic_id, n));
-    let places: BTreeMap<_, _> = places.cold_collect();
+    let places: BTreeMap<_, _> = places.collect();
     for more in all {
         match places.get(&more.topic_id) {
             Some(place) => {
                 let partitions = &mut topics[*place].partitions;
                 partitions.extend(more.partitions);
-                partitions.cold_sort();
+                partitions.sort();
                 partitions.dedup();
             }
             None => topics.push(more),
@@ -80,7 +79,7 @@ impl ShareGroup {
             .members
             .values()
             .flat_map(|it| &it.metadata.subscribed_topic_names)
-            .cold_collect();
+            .collect();
         let begun = self.topics.begun_topics(metadata);
         let mut missing = BTreeMap::new();
         for topic in names.iter().filter_map(|name| metadata.topic(name)) {
@@ -118,7 +117,7 @@ impl ShareGroup {
         topics.forget_deleted(metadata);
         let begun = topics.begun_topics(metadata);
         // A topic joins the group with all its partitions, so that later ones are known to be added.
-        let ids: BTreeSet<_> = initialize.keys().map(|(id, _)| *id).cold_collect();
+        let ids: BTreeSet<_> = initialize.keys().map(|(id, _)| *id).collect();
         let named = ids.into_iter().filter_map(|id| metadata.topic_by_id(id));
         let new = named.filter(|topic| !begun.contains_key(&*topic.name));
         for partition in new.flat_map(|topic| topic.iter().map(|(n, _)| (topic.id, n))) {
@@ -230,7 +229,7 @@ impl ShareGroup {
             let mut initialized_topics = self.topics.initialized_topics.clone();
             let new = &self.topics.initializing_topics;
             add(&mut initialized_topics, new.iter().cloned());
-            let arrived: BTreeSet<_> = new.iter().map(|it| &it.topic_name).cold_collect();
+            let arrived: BTreeSet<_> = new.iter().map(|it| &it.topic_name).collect();
             let mut awaited_topics = self.topics.awaited_topics.clone();
             awaited_topics.retain(|name| !arrived.contains(name));
             let metadata_hash = crc32c::crc32c(&initialized_topics.encoded()).into();

@@ -9,7 +9,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::group::record::share::{NamedPartitions, TopicsWithState};
 use crate::share_state::shard::NO_START;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::Offset;
 use klamm_base::metadata::{MetadataImage, TopicImage};
 
@@ -93,7 +92,7 @@ impl TopicsWithState {
     }
 
     fn add_awaited(&mut self, names: impl Iterator<Item = StrBytes>) {
-        let mut all = self.awaited_topics.drain(..).cold_collect::<BTreeSet<_>>();
+        let mut all = self.awaited_topics.drain(..).collect::<BTreeSet<_>>();
         for name in names.filter(|name| name.len() <= NAME_MAX) {
             if all.len() >= AWAITED_MAX {
                 break;

@@ -10,7 +10,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::group::StreamsGroup;
 use super::tasks::{Role, Task, TaskId, assignment, tasks};
-use klamm_base::cold::ColdSort;
 use klamm_base::config::StreamsGroupConfig;
 use klamm_base::time::Mono;
 use klamm_protocol::streams::Assignment;
@@ -27,7 +26,7 @@ pub fn assign(group: &StreamsGroup, config: &StreamsGroupConfig, now: Mono) -> V
         all.extend((0..counts.get(id).copied().unwrap_or(0)).map(|n| ((id.clone(), n), has_state)));
     }
     // So that a member keeps a part of each subtopology.
-    all.cold_sort_by_key(|((_, partition), _)| *partition);
+    all.sort_by_key(|((_, partition), _)| *partition);
     let with_state = all.iter().filter(|(_, has_state)| *has_state);
     let with_state: Vec<_> = with_state.map(|(id, _)| id).collect();
     let mut plan = Plan::new(group, config, now);
@@ -128,7 +127,7 @@ impl<'a> Plan<'a> {
     /// Takes back the moves to processes that would have to restore the state. Up to `warmups` of
     /// these tasks get a warm-up task there. The others wait for a later assignment.
     fn delay_moves(&mut self, mut with_state: Vec<&TaskId>, mut warmups: i32) {
-        with_state.cold_sort_by_key(|id| !self.is_warming_up(id));
+        with_state.sort_by_key(|id| !self.is_warming_up(id));
         for id in with_state {
             let planned = self.hosts[id][0];
             let holders = self.holders(id);
@@ -154,7 +153,7 @@ impl<'a> Plan<'a> {
         let has_copied = |n: usize| self.caught_up[n].as_ref().is_some_and(|it| it.contains(id));
         let mut holders = self.before(id).to_vec();
         holders.retain(|(role, n)| *role == Role::Active || has_copied(*n));
-        holders.cold_sort();
+        holders.sort();
         holders.into_iter().map(|(_, n)| n).collect()
     }
 

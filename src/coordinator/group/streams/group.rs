@@ -10,7 +10,6 @@ use crate::group::record::Record;
 use crate::group::record::stored::StoredRecord;
 use crate::group::record::streams::{GroupMetadata, Streams};
 use crate::group::stored::{Kind, StoredGroup};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::Offset;
 use klamm_base::time::Mono;
 
@@ -67,7 +66,7 @@ impl StreamsGroup {
         let parts = self.topics.subtopologies.iter().rev();
         parts
             .flat_map(|part| inputs(part).map(|topic| (topic, &part.subtopology_id)))
-            .cold_collect()
+            .collect()
     }
 
     pub fn is_subscribed_to(&self, topic: &StrBytes) -> bool {

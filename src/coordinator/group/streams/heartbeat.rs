@@ -21,7 +21,6 @@ use crate::group::refusal::{require, too_large};
 use crate::group::stored::fits;
 use crate::shard::At;
 use klamm_base::ApiError;
-use klamm_base::cold::ColdSort;
 use klamm_base::config::StreamsGroupConfig;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::time::millis;
@@ -53,7 +52,7 @@ pub fn sorted(topology: &Topology) -> Topology {
     let mut topology = topology.detached();
     topology
         .subtopologies
-        .cold_sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
+        .sort_by(|a, b| a.subtopology_id.cmp(&b.subtopology_id));
     topology
 }
 

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::protocol::StrBytes;
 
 use super::tasks::{Role, Task, TaskId};
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::StreamsGroupConfig;
 use klamm_base::time::{Mono, millis};
 use klamm_protocol::streams::{StreamsGroupHeartbeatRequest, TaskOffset};
@@ -43,7 +42,7 @@ impl Progress {
                 let exists = (0..*count).contains(&it.partition);
                 exists.then(|| ((subtopology.clone(), it.partition), it.offset))
             });
-            offsets.cold_collect()
+            offsets.collect()
         };
         if let Some(reported) = &request.task_offsets {
             self.offsets = existing(reported);
@@ -57,7 +56,7 @@ impl Progress {
     pub fn assigned<'a>(&mut self, tasks: impl Iterator<Item = &'a Task>, now: Mono) {
         let copies = tasks.filter(|(role, _)| *role != Role::Active);
         let since = |id| *self.copying_since.get(id).unwrap_or(&now);
-        self.copying_since = copies.map(|(_, id)| (id.clone(), since(id))).cold_collect();
+        self.copying_since = copies.map(|(_, id)| (id.clone(), since(id))).collect();
     }
 
     /// The standby and warm-up tasks that could become active without a long restoration.
@@ -69,7 +68,7 @@ impl Progress {
         };
         let copies = self.copying_since.iter();
         let copies = copies.filter(|(id, since)| is_caught_up(id, **since));
-        copies.map(|(id, _)| id.clone()).cold_collect()
+        copies.map(|(id, _)| id.clone()).collect()
     }
 
     fn lag(&self, id: &TaskId) -> Option<i64> {

@@ -12,7 +12,6 @@ use super::group::StreamsGroup;
 use super::tasks::{Role, Task, tasks};
 use crate::group::reconcile::{Target, reconcile};
 use crate::group::record::member::Current;
-use klamm_base::cold::ColdCollect;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_protocol::streams::{Assignment, StreamsGroupHeartbeatRequest};
 
@@ -30,7 +29,7 @@ pub fn reported(
     let is_held =
         |it: &Task| current.assigned.contains_key(it) || current.revoking.contains_key(it);
     let in_new_role = |task| successor(&task, is_held).unwrap_or(task);
-    Some(reported.into_iter().map(in_new_role).cold_collect())
+    Some(reported.into_iter().map(in_new_role).collect())
 }
 
 /// The same standby or warm-up task in another role that `is_wanted`.

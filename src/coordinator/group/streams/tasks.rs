@@ -6,7 +6,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::group::record::member::{Current, MemberState, Owned};
 use crate::group::record::streams::{CurrentAssignment, OwnedTasks};
-use klamm_base::cold::ColdCollect;
 use klamm_protocol::streams::{Assignment, TaskIds};
 
 /// A subtopology and a partition number.
@@ -39,7 +38,7 @@ pub fn tasks(all: &Assignment) -> BTreeSet<Task> {
     let by_role = Role::ALL.into_iter().zip(by_role);
     by_role
         .flat_map(|(role, lists)| ids(lists).map(move |id| (role, id)))
-        .cold_collect()
+        .collect()
 }
 
 /// `tasks` must be sorted.

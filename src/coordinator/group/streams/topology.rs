@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::protocol::StrBytes;
 
-use klamm_base::cold::ColdCollect;
 use klamm_base::metadata::MetadataImage;
 use klamm_protocol::streams::{CopartitionGroup, Status, Subtopology, TopicInfo, Topology};
 
@@ -64,7 +63,7 @@ impl Configured {
 
     fn fill(&mut self, parts: &[Subtopology], metadata: &MetadataImage) -> Result<(), Status> {
         let existing = |name: &StrBytes| Some(metadata.topic(name)?.partitions.len() as i32);
-        let sources: BTreeSet<_> = parts.iter().flat_map(|it| &it.source_topics).cold_collect();
+        let sources: BTreeSet<_> = parts.iter().flat_map(|it| &it.source_topics).collect();
         if let Some(names) = some_of(sources.iter().copied().filter(|it| existing(it).is_none())) {
             return Err(status(
                 MISSING_SOURCE_TOPICS,
@@ -102,7 +101,7 @@ impl Configured {
                 .iter()
                 .chain(&it.state_changelog_topics)
         });
-        let internal: BTreeMap<_, _> = internal.map(|it| (&it.name, it)).cold_collect();
+        let internal: BTreeMap<_, _> = internal.map(|it| (&it.name, it)).collect();
         let mut missing = Vec::new();
         for (name, topic) in internal {
             let partitions = self.partitions.get(name).copied().unwrap_or(0);
@@ -171,7 +170,7 @@ pub fn with_repartition_topics(
     let sources = parts.iter().flat_map(|it| &it.source_topics);
     let mut counts: Counts = sources
         .map(|name| (name.clone(), of_source(name)))
-        .cold_collect();
+        .collect();
     let chosen = parts
         .iter()
         .flat_map(|it| &it.repartition_source_topics)

@@ -13,7 +13,6 @@ use x509_parser::asn1_rs::{Any, Class, FromDer, Sequence};
 use super::identity::Identity;
 use super::pem::{self, Section};
 use super::{certificate, private_key};
-use klamm_base::cold::ColdSort;
 use klamm_base::config::def::tls::{Password, TlsConfig};
 use klamm_base::words::quoted;
 
@@ -194,7 +193,7 @@ impl Store {
                 let keys = keys.map(|der| PrivateKeyDer::Pkcs8(der.into())).collect();
                 // The same key can also have an older certificate among the trusted ones.
                 let mut bags: Vec<_> = archive.certs.iter().collect();
-                bags.cold_sort_by_key(|bag| bag.local_key_id.is_none());
+                bags.sort_by_key(|bag| bag.local_key_id.is_none());
                 (keys, bags.into_iter().map(der_of).collect())
             }
         };

@@ -18,7 +18,6 @@ use super::aws_lc::{self, PathError};
 use super::certificate::{self, Role, comparable};
 use super::reason::rejected;
 use super::{name, store};
-use klamm_base::cold::ColdCollect;
 use klamm_base::config::def::tls::TlsConfig;
 
 /// Most certificates that the other side may send, as in Java.
@@ -122,10 +121,7 @@ impl Trusted {
         certificate::check_signature_algorithm(&parsed[0]).map_err(rejected)?;
 
         // AWS-LC tries only one of several authorities with the same name, so each gets a call.
-        let issuers: BTreeSet<_> = parsed
-            .iter()
-            .map(|one| comparable(one.issuer()))
-            .cold_collect();
+        let issuers: BTreeSet<_> = parsed.iter().map(|one| comparable(one.issuer())).collect();
         let candidates = issuers.iter().flat_map(|issuer| self.named(issuer));
         let mut error = None;
         for Entry { der, .. } in candidates.filter(|entry| entry.is_authority) {

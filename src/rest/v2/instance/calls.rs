@@ -14,7 +14,6 @@ use super::reading::look_up;
 use super::state::{Instance, JOIN_PATIENCE, without_metadata};
 use crate::spelling::{number, required_number};
 use crate::v2::common::{illegal_state, kafka_error, no_partition};
-use klamm_base::cold::{ColdCollect, ColdSort};
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::topic_name::validate_topic_name;
@@ -79,7 +78,7 @@ impl Call<'_> {
     }
 
     fn topics(&self, mut topics: Vec<String>) -> Result<Subscription, Error> {
-        topics.cold_sort();
+        topics.sort();
         topics.dedup();
         if topics.len() > TOPICS {
             let message = format!("there are more than {TOPICS} topics; use topic_pattern");
@@ -162,7 +161,7 @@ impl Call<'_> {
             Ok((entry.at(), (entry.offset(-1)? + 1, metadata)))
         };
         let named = self.body.offsets.as_ref().map(|all| all.iter().map(after));
-        let named = named.map(ColdCollect::cold_try_collect::<BTreeMap<_, _>, _, Error>);
+        let named = named.map(Iterator::collect::<Result<BTreeMap<_, _>, Error>>);
         let (named, membership) = (named.transpose()?, self.instance.membership().await?);
         let returned = || without_metadata(self.instance.progress.borrow().returned());
         let (client, offsets) = (self.caller.client(), named.unwrap_or_else(returned));
@@ -201,11 +200,11 @@ impl Call<'_> {
         }
         let offsets = offsets.iter().flatten();
         let offsets = offsets.map(|it| Ok((it.at(), it.offset(0)?)));
-        let offsets = offsets.cold_try_collect::<_, _, Error>()?;
+        let offsets = offsets.collect::<Result<_, Error>>()?;
         let now = self.caller.node.broker().clock.wall_ms();
         let times = timestamps.iter().flatten();
         let times = times.map(|it| Ok((it.at(), it.time(now)?)));
-        let times = times.cold_try_collect::<_, _, Error>()?;
+        let times = times.collect::<Result<_, Error>>()?;
         self.move_to(offsets, times).await
     }
 
@@ -216,7 +215,7 @@ impl Call<'_> {
             self.instance.membership().await?;
             partitions.extend(self.instance.progress.borrow().partitions().cloned());
         }
-        let wanted = partitions.into_iter().map(|at| (at, spec)).cold_collect();
+        let wanted = partitions.into_iter().map(|at| (at, spec)).collect();
         self.move_to(BTreeMap::new(), wanted).await
     }
 
@@ -243,7 +242,7 @@ impl Call<'_> {
     fn partitions(&self) -> Result<Vec<TopicPartition>, Error> {
         let entries = self.body.partitions.as_ref();
         let entries = entries.ok_or_else(|| missing("partitions"))?;
-        let partitions: BTreeSet<_> = entries.iter().map(Entry::at).cold_collect();
+        let partitions: BTreeSet<_> = entries.iter().map(Entry::at).collect();
         Ok(partitions.into_iter().collect())
     }
 }

@@ -10,7 +10,6 @@ use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 
 use crate::v2::common::illegal_state;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicId, TopicPartition};
 use klamm_client::group::offsets::Membership;
 use klamm_web::Error;
@@ -151,7 +150,7 @@ impl Progress {
     fn assign(&mut self, partitions: Vec<TopicPartition>) {
         let place = |at| self.places.get(at).copied().unwrap_or_default();
         let places = partitions.iter().map(|at| (at.clone(), place(at)));
-        self.places = places.cold_collect();
+        self.places = places.collect();
     }
 
     /// Forgets the offsets in topics that were deleted and created again. Returns whether there were any.
@@ -258,7 +257,7 @@ impl Progress {
     /// The offsets for a commit that the client has asked for.
     pub fn returned(&self) -> Offsets {
         let known = |(at, place): (&TopicPartition, &Place)| Some((at.clone(), place.position?));
-        self.places.iter().filter_map(known).cold_collect()
+        self.places.iter().filter_map(known).collect()
     }
 
     /// The offsets for an automatic commit.
@@ -272,7 +271,7 @@ impl Progress {
             };
             Some((at.clone(), offset?))
         };
-        self.places.iter().filter_map(new).cold_collect()
+        self.places.iter().filter_map(new).collect()
     }
 
     pub fn mark_committed(&mut self, at: &TopicPartition, offset: Offset) {

@@ -13,7 +13,6 @@ use crate::spelling::V2;
 use crate::v2::common::{illegal_state, kafka_error};
 use crate::v2::records::page::Page;
 use crate::v2::records::reader::{LONGEST_WAIT, Positions, Read, Reader, Resources, Wait};
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_client::offsets::{OffsetSpec, all_found};
 use klamm_web::{Caller, Error, Request, Response, header, media, response};
@@ -149,7 +148,7 @@ impl Reading<'_> {
         let (client, group) = (self.caller.client(), &self.instance.key.group);
         let committed = client.committed_offsets(group).await.map_err(kafka_error)?;
         let start = |at: &TopicPartition| Some((at.clone(), committed.get(at)?.offset));
-        let mut starts: Positions = partitions.iter().filter_map(start).cold_collect();
+        let mut starts: Positions = partitions.iter().filter_map(start).collect();
         partitions.retain(|at| !starts.contains_key(at));
         if !partitions.is_empty() {
             starts.extend(self.reset(partitions, "no committed offset").await?);

@@ -15,7 +15,6 @@ use super::progress::{Progress, Standing, Subscription, Upto};
 use super::settings::Settings;
 use crate::v2::common::{kafka_error, try_again};
 use crate::v2::records::reader::Reader;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_broker::cluster_view::topics::is_internal_topic;
@@ -197,5 +196,5 @@ pub fn without_metadata(
     offsets: BTreeMap<TopicPartition, Offset>,
 ) -> BTreeMap<TopicPartition, (Offset, String)> {
     let plain = |(at, offset)| (at, (offset, String::new()));
-    offsets.into_iter().map(plain).cold_collect()
+    offsets.into_iter().map(plain).collect()
 }

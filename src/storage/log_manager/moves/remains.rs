@@ -13,7 +13,6 @@ use super::table::Remains;
 use crate::directory::LogDirectory;
 use crate::file_error::FileError;
 use crate::log_manager::LogManager;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::TopicPartition;
 
 impl LogManager {
@@ -21,7 +20,7 @@ impl LogManager {
     pub fn unconfirmed_moves(&self) -> BTreeSet<TopicPartition> {
         let remains = self.moves.remains.lock();
         let originals = remains.iter().filter(|it| it.is_original);
-        originals.map(|it| it.partition.clone()).cold_collect()
+        originals.map(|it| it.partition.clone()).collect()
     }
 
     /// Removes the remains for which `is_due` returns true. After a refusal, they stay listed.
@@ -44,7 +43,7 @@ impl LogManager {
                 continue;
             }
             // In an offline directory, the next start finds them again.
-            let removed: BTreeSet<_> = here.iter().map(|it| &it.dir).cold_collect();
+            let removed: BTreeSet<_> = here.iter().map(|it| &it.dir).collect();
             (self.moves.remains.lock()).retain(|it| !removed.contains(&it.dir));
         }
     }
@@ -70,7 +69,7 @@ impl LogManager {
             (known.get(log)).is_some_and(|log| Arc::ptr_eq(log.directory(), directory))
         };
         let logs = all.iter().map(|remains| remains.partition.clone());
-        directory.forget_checkpoints(&logs.filter(|log| !is_here(log)).cold_collect())?;
+        directory.forget_checkpoints(&logs.filter(|log| !is_here(log)).collect())?;
         drop(known);
         for Remains { dir, .. } in all {
             unless_gone(

@@ -16,7 +16,6 @@ use crate::log_manager::logs::judge;
 use crate::log_manager::{Known, LogManager};
 use crate::shared::{Flusher, LogShared};
 use klamm_base::ErrorCode;
-use klamm_base::cold::ColdSort;
 use klamm_base::ids::{TimestampMs, TopicPartition};
 
 /// Clients choose the names of partitions that do not exist, so their number needs a limit.
@@ -134,7 +133,7 @@ impl LogManager {
         }
         let (disk, path) = (to.directory.disk(), to.directory.path());
         let mut dirs: Vec<PathBuf> = moves.iter().map(|it| it.dir()).collect();
-        dirs.cold_sort();
+        dirs.sort();
         // The copy of an earlier move that could not be removed is used again.
         (self.moves.remains.lock()).retain(|remains| dirs.binary_search(&remains.dir).is_err());
         for dir in &dirs {

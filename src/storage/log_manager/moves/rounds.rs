@@ -20,7 +20,6 @@ use crate::log::MoveView;
 use crate::log_manager::LogManager;
 use crate::log_manager::logs::judge;
 use crate::shared::Flusher;
-use klamm_base::cold::ColdCollect;
 use klamm_base::ids::{TimestampMs, TopicPartition};
 
 /// The most logs that switch in a round: a part of all, within limits. Each round writes whole
@@ -93,7 +92,7 @@ impl LogManager {
         // A second move of a log waits until the first one has left nothing: their names could be
         // mistaken for each other.
         let remains = self.moves.remains.lock();
-        let held: BTreeSet<_> = remains.iter().map(|it| it.partition.clone()).cold_collect();
+        let held: BTreeSet<_> = remains.iter().map(|it| it.partition.clone()).collect();
         drop(remains);
         let all: Vec<_> = self.moves.pending.lock().values().cloned().collect();
         let most = (all.len() / ROUNDS).clamp(SWITCHES_PER_ROUND.0, SWITCHES_PER_ROUND.1);

@@ -23,7 +23,6 @@ use crate::file_error::FileError;
 use crate::log_manager::dirs::Claimed;
 use crate::log_manager::{Known, LogManager, UnopenedLog};
 use crate::names::{MoveTrace, log_dir_name, parse_trace_dir_name, trace_dir_name};
-use klamm_base::cold::ColdCollect;
 use klamm_base::disk::Disk;
 use klamm_base::ids::TopicPartition;
 use klamm_base::metadata::uuid64;
@@ -137,7 +136,7 @@ impl Traces {
     /// The logs that the checkpoints of a directory may name because of a move.
     pub fn logs_in(&self, directory: &LogDirectory) -> BTreeSet<&TopicPartition> {
         let here = self.found.iter().filter(|it| it.here == directory.id());
-        here.map(|trace| &trace.partition).cold_collect()
+        here.map(|trace| &trace.partition).collect()
     }
 }
 
