@@ -75,7 +75,6 @@ impl ClusterClock {
 
     /// The time for timestamps. A clock that is behind would make new records look expired to the next
     /// leader, so the time of the other nodes replaces it.
-    #[inline]
     pub fn record_time(&self) -> TimestampMs {
         match self.shared.correction.load(Ordering::Relaxed) {
             NO_CORRECTION => self.own.wall_ms(),

@@ -7,7 +7,6 @@ pub const TRANSACTION_STATE: &str = "__transaction_state";
 pub const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 /// What a coordinator keeps in this topic; `None` for all other topics.
-#[inline]
 pub fn content(name: &str) -> Option<&'static str> {
     match name {
         CONSUMER_OFFSETS => Some("the committed offsets of all groups"),

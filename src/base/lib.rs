@@ -1,7 +1,5 @@
 //! What every crate of klamm builds on: identifiers, time, the disk, the log of the process, and the
 //! data that all layers read: [`config`], [`metadata`] and [`metrics`].
-//!
-//! This crate is optimized for size. What every Produce or Fetch request runs is `#[inline]` (decision 29).
 
 mod api_error;
 pub mod audit;

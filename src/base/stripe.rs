@@ -59,19 +59,16 @@ impl Drop for Held {
 }
 
 impl Stripe {
-    #[inline]
     pub fn of_this_thread() -> Stripe {
         HELD.try_with(|held| held.0)
             .unwrap_or(Stripe { index: OWN })
     }
 
-    #[inline]
     pub fn index(self) -> usize {
         self.index as usize
     }
 
     /// Adds to a counter in this stripe. Must be called only by the thread that owns the stripe.
-    #[inline]
     pub fn add(self, counter: &AtomicU64, n: u64) {
         if self.index < OWN {
             counter.store(

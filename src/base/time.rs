@@ -37,7 +37,6 @@ impl Mono {
     }
 
     /// Time since `earlier`; zero if `earlier` is later.
-    #[inline]
     pub fn since(self, earlier: Mono) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -148,7 +147,6 @@ impl Clock {
     }
 
     /// Now, on the monotonic clock.
-    #[inline]
     pub fn mono(&self) -> Mono {
         match self {
             Clock::System { start } => Mono(start.elapsed().as_nanos() as u64),
@@ -157,7 +155,6 @@ impl Clock {
     }
 
     /// Now, in milliseconds since 1970-01-01 UTC.
-    #[inline]
     pub fn wall_ms(&self) -> TimestampMs {
         match self {
             Clock::System { .. } => SystemTime::now()

@@ -1,8 +1,5 @@
 //! A running broker. [`api`] answers requests, and its handlers use the parts of [`Broker`]. The other
 //! folders keep these parts up to date in the background.
-//!
-//! This crate is optimized for size. What every Produce or Fetch request runs is `#[inline]`, so that
-//! `klamm-server` compiles it for speed (decision 29).
 
 pub mod access;
 pub mod api;
@@ -113,7 +110,6 @@ pub struct Broker {
 
 impl Broker {
     /// The current configuration, with dynamic values.
-    #[inline]
     pub fn config(&self) -> Guard<Arc<BrokerConfig>> {
         self.effective.config()
     }

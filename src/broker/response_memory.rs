@@ -39,7 +39,6 @@ impl ResponseMemory {
         }
     }
 
-    #[inline]
     pub fn is_short(&self) -> bool {
         self.used.load(Relaxed) + self.in_sockets.load(Relaxed) > self.limit / 4 * 3
     }
@@ -57,7 +56,6 @@ impl ResponseMemory {
     }
 
     /// Lowers the requested bytes of a fetch.
-    #[inline]
     pub(crate) fn at_most(&self, max_bytes: i32) -> i32 {
         if self.is_short() {
             max_bytes.min(SMALL_FETCH)
@@ -104,7 +102,6 @@ impl Held {
 }
 
 impl Drop for Held {
-    #[inline]
     fn drop(&mut self) {
         if let Some((used, bytes)) = &self.0 {
             used.fetch_sub(*bytes, Relaxed);

@@ -33,7 +33,7 @@ use klamm_broker::Broker;
 use klamm_broker::api::table::APIS;
 use klamm_broker::membership::lifecycle::{self, Registration};
 use klamm_broker::membership::{agreement, directory_reports, events};
-use klamm_broker::replication::{balancing, isr, repair, reports};
+use klamm_broker::replication::{balancing, following, isr, repair, reports};
 use klamm_controller::quorum::{MetadataChange, VoterNode};
 use klamm_controller::{ControllerOptions, RunningController};
 use klamm_http::monitoring::HttpListener;
@@ -41,7 +41,6 @@ use klamm_network::connection::{Address, Resolver};
 use klamm_network::peer::recall::Begun;
 use klamm_network::peer::{Directory, Peers};
 use klamm_replica::manager::ReplicaManager;
-use klamm_server::following;
 use klamm_server::listener::Listener;
 use klamm_tier::Tier;
 

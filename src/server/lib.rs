@@ -3,7 +3,6 @@
 
 mod closed;
 pub mod connection;
-pub mod following;
 pub mod handover;
 mod input;
 mod inside;

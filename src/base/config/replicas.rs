@@ -14,7 +14,6 @@ pub enum MinIsr {
 
 impl MinIsr {
     /// The value for a partition with this number of replicas, as DescribeConfigs shows it.
-    #[inline]
     pub fn value(self, replicas: usize) -> usize {
         match self {
             MinIsr::Derived if replicas >= SAFE_REPLICAS => 2,
@@ -25,7 +24,6 @@ impl MinIsr {
 
     /// The in-sync replicas that such a partition needs to commit records: never more than it has
     /// (`Partition.effectiveMinIsr`). Replicas that a reassignment adds do not count.
-    #[inline]
     pub fn required(self, replicas: usize) -> usize {
         self.value(replicas).min(replicas).max(1)
     }

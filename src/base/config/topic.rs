@@ -27,20 +27,17 @@ impl TopicConfig {
     }
 
     /// `None` unless a link still copies this topic. Only the link writes to it then.
-    #[inline]
     pub fn active_mirror(&self) -> Option<&Mirror> {
         (self.mirror.as_ref()).filter(|it| it.state != MirrorState::Promoted)
     }
 
     /// Whether `klamm topic restore` is still copying the topic.
-    #[inline]
     pub fn is_being_restored(&self) -> bool {
         self.mirror.as_ref().is_some_and(|it| it.is_restore)
     }
 
     /// Maximum age of the active segment (`LogConfig.maxSegmentMs`). The active segment is not
     /// compacted, so klamm must close it before its records exceed `max.compaction.lag.ms`.
-    #[inline]
     pub fn max_segment_ms(&self) -> i64 {
         if self.cleanup_compact && self.max_compaction_lag_ms > 0 {
             self.segment_ms.min(self.max_compaction_lag_ms)

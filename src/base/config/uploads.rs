@@ -43,12 +43,10 @@ impl TopicConfig {
     }
 
     /// Whether replicas download the records that are only in the bucket (decision 0064).
-    #[inline]
     pub fn is_refilled(&self) -> bool {
         !self.has_shorter_local_retention() && !self.cleanup_compact && !self.drops_uploads
     }
 
-    #[inline]
     fn has_shorter_local_retention(&self) -> bool {
         let keeps_all = !self.cleanup_delete;
         let is_shorter =

@@ -91,7 +91,6 @@ impl Guarded {
     }
 
     /// Whether a page of the map was unreadable.
-    #[inline]
     pub(super) fn has_failed(&self) -> bool {
         after_reading();
         self.0.failed.load(Ordering::Acquire)
@@ -109,7 +108,6 @@ impl Drop for Guarded {
 }
 
 /// Keeps the check of a mark after the reads that it vouches for. ARM could reorder them.
-#[inline]
 fn after_reading() {
     fence(Ordering::Acquire);
 }
@@ -153,7 +151,6 @@ fn entry_of(address: usize) -> Option<&'static Entry> {
 
 /// Whether `bytes` belong to a failed map, so that they may be zeros instead of the file's
 /// contents. Costs one load while no map has failed.
-#[inline]
 pub fn is_lost(bytes: &[u8]) -> bool {
     after_reading();
     FAILED.load(Ordering::Acquire) > 0
@@ -163,7 +160,6 @@ pub fn is_lost(bytes: &[u8]) -> bool {
 
 /// Reads one byte of every page of `bytes`, so that an unreadable page fails now and not later in
 /// the kernel.
-#[inline]
 pub fn touch(bytes: &[u8]) {
     let page = PAGE_SIZE.load(Ordering::Relaxed);
     let to_next_page = page - bytes.as_ptr() as usize % page;

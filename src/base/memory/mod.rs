@@ -48,7 +48,6 @@ impl Share {
         Self::ReadAhead,
     ];
 
-    #[inline]
     const fn parts(self) -> u64 {
         match self {
             Self::Requests => 16,
@@ -61,7 +60,6 @@ impl Share {
         }
     }
 
-    #[inline]
     pub fn bytes(self) -> u64 {
         total() / PARTS * self.parts()
     }
@@ -110,7 +108,6 @@ pub fn attach(bytes: impl AsRef<[u8]> + Send + 'static, memory: impl Send + 'sta
 }
 
 /// The limit as it was at the start.
-#[inline]
 pub fn total() -> u64 {
     static TOTAL: LazyLock<u64> = LazyLock::new(|| crate::system::system().memory());
     *TOTAL

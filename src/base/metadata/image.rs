@@ -89,7 +89,6 @@ impl Default for MetadataImage {
 impl MetadataImage {
     /// Offset of the last entry of the metadata log in this image; −1 if there is none. ApiVersions
     /// returns it as the epoch of the finalized features, because it never decreases.
-    #[inline]
     pub fn offset(&self) -> Offset {
         self.offset
     }
@@ -139,7 +138,6 @@ impl MetadataImage {
         &self.brokers
     }
 
-    #[inline]
     pub fn broker(&self, id: BrokerId) -> Option<&Arc<BrokerRegistration>> {
         self.brokers.get(&id)
     }
@@ -214,7 +212,6 @@ impl MetadataImage {
         &self.schema_ids
     }
 
-    #[inline]
     pub fn links(&self) -> &LinksImage {
         &self.links
     }

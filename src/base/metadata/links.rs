@@ -105,7 +105,6 @@ pub struct LinksImage {
 }
 
 impl LinksImage {
-    #[inline]
     pub fn all(&self) -> &BTreeMap<Arc<str>, Arc<Link>> {
         &self.links
     }

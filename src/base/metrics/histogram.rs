@@ -43,7 +43,6 @@ impl Histogram {
     }
 
     /// Like [`record_ns`](Self::record_ns), for a histogram in a thread's stripe.
-    #[inline]
     pub fn record_ns_in(&self, stripe: Stripe, ns: u64) {
         stripe.add(&self.buckets[bucket_of(ns / 1000)], 1);
         stripe.add(&self.sum_ns, ns);
@@ -145,7 +144,6 @@ impl Counts {
 }
 
 /// Returns the bucket for a duration in microseconds.
-#[inline]
 fn bucket_of(us: u64) -> usize {
     if us < 4 {
         return us as usize;

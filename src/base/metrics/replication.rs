@@ -93,7 +93,6 @@ pub struct ReplicationMetrics {
 
 impl ReplicationMetrics {
     /// Counts batches that a leader has sent to this broker.
-    #[inline]
     pub fn copied(&self, bytes: usize) {
         self.bytes_in.fetch_add(bytes as u64, Relaxed);
     }

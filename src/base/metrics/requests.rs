@@ -138,7 +138,6 @@ impl ApiMetrics {
         }
     }
 
-    #[inline]
     pub fn record(&self, exchange: &Exchange) {
         let stripe = Stripe::of_this_thread();
         let counters = self.stripes[stripe.index()].get_or_init(Counters::new);

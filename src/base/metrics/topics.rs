@@ -57,7 +57,6 @@ pub struct TopicMetrics {
 
 impl TopicMetrics {
     /// Counts appended batches of one partition.
-    #[inline]
     pub fn produced(&self, records: u64, bytes: u64) {
         self.produce_requests.fetch_add(1, Relaxed);
         self.messages_in.fetch_add(records, Relaxed);
@@ -77,7 +76,6 @@ impl TopicMetrics {
     }
 
     /// Counts a read of one partition with `bytes` of batches; 0 if there were no new ones.
-    #[inline]
     pub fn fetched(&self, bytes: u64) {
         self.fetch_requests.fetch_add(1, Relaxed);
         if bytes > 0 {

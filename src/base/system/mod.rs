@@ -238,7 +238,6 @@ fn needs_linux() -> io::Error {
 }
 
 /// The size of a page of memory. Asking the C library for it with every read would add up.
-#[inline]
 pub(crate) fn page_size() -> usize {
     static PAGE_SIZE: std::sync::LazyLock<usize> =
         std::sync::LazyLock::new(rustix::param::page_size);

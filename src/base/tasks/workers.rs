@@ -61,7 +61,6 @@ pub(crate) fn wake_one(runtime: &Handle) {
 }
 
 /// Whether other tasks need this thread.
-#[inline]
 pub(crate) fn runs_tasks() -> bool {
     ROLE.get() == Role::Undeclared && tokio::task::try_id().is_some()
 }
@@ -90,7 +89,6 @@ pub(super) fn in_pool<T>(work: impl FnOnce() -> T) -> T {
 }
 
 /// Whether requests must queue for their disks.
-#[inline]
 pub fn are_many_waiting() -> bool {
     WAITING.load(Relaxed) >= MANY_WAITING
 }

@@ -36,7 +36,6 @@ impl Session {
         self.authorizer().is_some()
     }
 
-    #[inline]
     pub(super) fn verdict<'a>(
         &self,
         authorizer: &'a Authorizer,
@@ -133,7 +132,6 @@ impl Session {
             .is_some_and(|it| it.super_user(who).is_some())
     }
 
-    #[inline]
     fn decide(
         &self,
         authorizer: &Authorizer,

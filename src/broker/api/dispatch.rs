@@ -50,17 +50,14 @@ macro_rules! handlers {
         ),*];
 
         $( impl Served for $request {
-            #[inline]
             fn handle(self, context: &Context) -> Reply<Self::Response> {
                 by_class!($class, context, self, $($module)::+::handle)
             }
 
-            #[inline]
             fn subject(&self) -> Option<Subject> {
                 first!($(subject::$subject(self),)? None)
             }
 
-            #[inline]
             fn each_slice(response: &Self::Response, visit: &mut dyn FnMut(&Bytes)) {
                 first!($($each_slice,)? |_: &Self::Response, _: &mut dyn FnMut(&Bytes)| {})(response, visit)
             }
@@ -84,7 +81,6 @@ const JOIN_PATIENCE: Duration = Duration::from_secs(5);
 /// Handles a request frame up to the end of the ordered phase. A response that is ready immediately
 /// is written to `outbox`. Returns an error if the frame has no known API or version; the
 /// connection must then be closed.
-#[inline]
 pub fn dispatch(
     session: &Arc<Session>,
     mut frame: Bytes,
@@ -197,7 +193,6 @@ fn report_unsupported(
 /// Holds a client's request until this broker has joined its cluster, which takes a moment after a
 /// restart. If it takes longer, the connection is closed, so that the client tries another broker.
 /// Closing it at once would make some clients believe that they must authenticate.
-#[inline] // Otherwise this crate would compile a second copy of `dispatch`.
 fn hold(session: Arc<Session>, frame: Bytes, memory: Option<Reserved>) -> Handled {
     let future = Box::pin(async move {
         let joined = session.broker.membership.joined.wait();
@@ -225,7 +220,6 @@ fn hold(session: Arc<Session>, frame: Bytes, memory: Option<Reserved>) -> Handle
 
 /// Decides whether a frame may be handled as a request. Returns its result if it is a message of
 /// SASL without a header. An error closes the connection.
-#[inline]
 fn admit(session: &Arc<Session>, frame: &Bytes) -> Result<Option<Dispatched>, String> {
     let key = header::peek(frame).map(|api| api.key);
     let api = key.and_then(table::find);

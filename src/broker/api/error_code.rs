@@ -40,7 +40,6 @@ macro_rules! first_errors {
     ($($response:ident: $($own:ident)? $([$first:ident $(/ $then:ident)*])?;)*) => {
         $(
             impl FirstError for $response {
-                #[inline]
                 fn first_error(&self) -> i16 {
                     $(first_errors!(@ $own self);)?
                     $(first_errors!(@ each self $first $($then)*);)?

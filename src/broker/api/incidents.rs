@@ -60,12 +60,10 @@ impl Session {
 pub(super) struct Watched(Option<(Arc<Session>, Subject)>);
 
 impl Watched {
-    #[inline]
     pub fn new(session: &Arc<Session>, subject: Option<Subject>) -> Self {
         Self(subject.map(|it| (session.clone(), it)))
     }
 
-    #[inline]
     pub fn answered(&self, error_code: i16) {
         if let Some((session, subject)) = &self.0
             && let Some(code) = ErrorCode::try_from_code(error_code)

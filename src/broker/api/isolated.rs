@@ -48,7 +48,6 @@ impl SentAway {
 
     /// Whether the client must leave. Its queued produce requests then fail at once, so that its Metadata
     /// request does not wait for them.
-    #[inline]
     pub fn must_leave(&self, broker: &Broker) -> bool {
         self.has_error.load(Relaxed) && broker.is_isolated()
     }

@@ -96,7 +96,6 @@ impl Login {
         }
     }
 
-    #[inline]
     fn is(&self, phase: Phase) -> bool {
         self.phase.load(Relaxed) == phase as u8
     }
@@ -106,18 +105,15 @@ impl Login {
     }
 
     /// Whether requests need no [`admit`](Self::admit).
-    #[inline]
     pub fn is_free(&self) -> bool {
         self.is(Phase::Free)
     }
 
     /// Whether the client must still authenticate itself.
-    #[inline]
     pub fn is_required(&self) -> bool {
         self.is(Phase::Required)
     }
 
-    #[inline]
     pub fn is_refused(&self) -> bool {
         self.is(Phase::Refused)
     }
@@ -134,7 +130,6 @@ impl Login {
 
     /// Decides about a frame. `key` is the key of its API, if it has one; `is_handshake` tells that
     /// this API belongs to the handshake between nodes.
-    #[inline]
     pub fn admit(
         &self,
         key: Option<i16>,

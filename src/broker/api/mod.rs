@@ -209,7 +209,6 @@ trait Answers {
 impl<R: Served> Answers for R {
     type Response = R::Response;
 
-    #[inline]
     fn answer(
         mut response: R::Response,
         charge: &Charge,

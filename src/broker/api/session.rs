@@ -133,28 +133,23 @@ pub struct Traffic {
     sent_bytes: AtomicU64,
 }
 
-#[inline]
 fn add(counter: &AtomicU64, more: u64) {
     counter.store(counter.load(Relaxed) + more, Relaxed);
 }
 
 impl Traffic {
-    #[inline]
     pub fn add_request(&self) {
         add(&self.requests, 1);
     }
 
-    #[inline]
     pub fn add_received(&self, bytes: usize) {
         add(&self.received_bytes, bytes as u64);
     }
 
-    #[inline]
     pub fn add_sent(&self, bytes: usize) {
         add(&self.sent_bytes, bytes as u64);
     }
 
-    #[inline]
     pub fn requests(&self) -> u64 {
         self.requests.load(Relaxed)
     }
@@ -260,7 +255,6 @@ impl Session {
     }
 
     /// The authenticated client.
-    #[inline]
     pub fn principal(&self) -> &Principal {
         static ANONYMOUS: LazyLock<Principal> = LazyLock::new(Principal::anonymous);
         self.principal.get().unwrap_or(&ANONYMOUS)
@@ -351,7 +345,6 @@ impl Session {
     }
 
     /// The largest frame that the client may send now; `usual` after its authentication.
-    #[inline]
     pub fn frame_limit(&self, usual: usize) -> usize {
         match self.login.is_required() {
             true => self.login_frame_limit.min(usual),
@@ -360,7 +353,6 @@ impl Session {
     }
 
     /// When the connection must be closed unless the client has authenticated itself by then.
-    #[inline]
     pub fn login_deadline(&self) -> Option<Instant> {
         let is_required = self.login.is_required();
         is_required.then(|| self.opened + LOGIN_TIME)
@@ -368,7 +360,6 @@ impl Session {
 
     /// Whether the connection must be closed after all responses were sent: the authentication
     /// failed.
-    #[inline]
     pub fn is_refused(&self) -> bool {
         self.login.is_refused()
     }
@@ -383,13 +374,11 @@ impl Session {
         *self.share_connection.get_or_init(Uuid::new_v4)
     }
 
-    #[inline]
     pub fn traffic(&self) -> &Traffic {
         &self.traffic
     }
 
     /// Stores the client id of the first request; later calls have no effect.
-    #[inline]
     pub fn set_client_id(&self, client_id: Option<&str>) {
         self.client_id
             .get_or_init(|| shortened(client_id.unwrap_or("")));
@@ -435,7 +424,6 @@ impl Session {
     }
 
     /// The member at the other end, if it has opened this connection for a replication stream.
-    #[inline]
     pub fn follower(&self) -> Option<BrokerId> {
         let node = self.node.get()?;
         (node.purpose == Purpose::Stream && node.id >= 0).then_some(node.id)
@@ -448,7 +436,6 @@ impl Session {
     }
 
     /// The node at the other end. `None` for clients.
-    #[inline]
     pub fn node(&self) -> Option<ProvenNode> {
         self.node.get().copied()
     }
@@ -469,12 +456,10 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
-    #[inline]
     pub fn broker(&self) -> &Arc<Broker> {
         &self.session.broker
     }
 
-    #[inline]
     pub fn version(&self) -> i16 {
         self.header.api.version
     }

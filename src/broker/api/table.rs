@@ -250,13 +250,11 @@ pub fn for_clients() -> impl Iterator<Item = &'static Api> {
 }
 
 /// Returns the row of an api key.
-#[inline]
 pub fn find(key: i16) -> Option<&'static Api> {
     place(key).map(|row| &APIS[row])
 }
 
 /// Returns the index of an api key's row. The metrics of the API have the same index.
-#[inline]
 pub fn place(key: i16) -> Option<usize> {
     // Most requests have the keys 0, 1 and 3, which are the first rows.
     APIS.iter().position(|api| api.key == key)

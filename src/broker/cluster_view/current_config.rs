@@ -57,7 +57,6 @@ impl Effective {
         }
     }
 
-    #[inline]
     pub fn config(&self) -> Guard<Arc<BrokerConfig>> {
         self.config.load()
     }

@@ -25,7 +25,6 @@ impl Default for MetadataCache {
 }
 
 impl MetadataCache {
-    #[inline]
     pub fn image(&self) -> Guard<Arc<MetadataImage>> {
         self.image.load()
     }

@@ -11,7 +11,6 @@ pub struct Joined {
 }
 
 impl Joined {
-    #[inline]
     pub fn is_set(&self) -> bool {
         self.is_set.load(Ordering::Acquire)
     }

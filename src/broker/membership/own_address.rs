@@ -12,7 +12,6 @@ pub struct OwnAddress {
 }
 
 impl OwnAddress {
-    #[inline]
     pub fn is_in_doubt(&self) -> bool {
         self.is_in_doubt.load(Ordering::Acquire)
     }

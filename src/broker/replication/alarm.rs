@@ -23,7 +23,6 @@ impl Alarm {
         }
     }
 
-    #[inline]
     pub fn set(&mut self, at: Option<Mono>) {
         if let Some(at) = at
             && self.at.is_none_or(|set| at < set)
@@ -33,7 +32,6 @@ impl Alarm {
         }
     }
 
-    #[inline]
     pub async fn rings(&mut self) {
         match self.at {
             Some(_) => self.sleep.as_mut().await,

@@ -41,7 +41,6 @@ impl AuditConfig {
             .flatten()
     }
 
-    #[inline]
     pub fn records_access_to(&self, topic: &str) -> bool {
         self.access_topics
             .iter()

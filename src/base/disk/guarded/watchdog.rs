@@ -61,7 +61,6 @@ enum Activity {
 }
 
 impl Calls {
-    #[inline]
     fn check(&self) -> Activity {
         let ended = self.ended.load(Relaxed);
         let begun = self.begun.load(SeqCst);
@@ -119,7 +118,6 @@ impl Watchdog {
         result
     }
 
-    #[inline]
     fn begin_direct(&self, directory: &Directory) -> bool {
         if directory.slow_until.load(Relaxed) > self.checks.load(Relaxed) {
             return false;

@@ -109,7 +109,6 @@ impl AclIndex {
 
     /// The wanted ACLs of a resource that name one of the principals. The work grows only with the smaller
     /// number, of its ACLs or of the principals.
-    #[inline]
     pub fn naming<'a>(
         &'a self,
         Ruled { resource, first }: Ruled<'_>,
@@ -140,7 +139,6 @@ impl AclIndex {
     }
 
     /// `None` if the resource has no ACL.
-    #[inline]
     pub fn ruled<'n>(&self, resource: Resource<'n>) -> Option<Ruled<'n>> {
         let first = self
             .by_resource
@@ -150,7 +148,6 @@ impl AclIndex {
     }
 
     /// Where the ACLs of a resource and a principal begin.
-    #[inline]
     fn place_of(&self, resource: Resource<'_>, principal: [&str; 2]) -> Place {
         self.by_resource.seek(|(.., acl, _)| {
             let order = resource_of(acl).cmp(&resource);
@@ -170,7 +167,6 @@ impl AclIndex {
     }
 
     /// The resources that have ACLs and include a name, most specific first.
-    #[inline]
     pub fn including<'n>(
         &self,
         kind: AclResourceType,
@@ -184,7 +180,6 @@ impl AclIndex {
     }
 
     /// The beginnings of a name that have ACLs, longest first.
-    #[inline]
     pub fn prefixes<'n>(
         &self,
         kind: AclResourceType,
@@ -215,7 +210,6 @@ impl AclIndex {
     }
 
     /// The last resource with ACLs that is not sorted after this one.
-    #[inline]
     fn last_up_to(&self, resource: Resource<'_>) -> Option<Resource<'_>> {
         let last = self
             .by_resource
@@ -246,13 +240,11 @@ impl AclIndex {
     }
 }
 
-#[inline]
 fn resource_of(acl: &Acl) -> Resource<'_> {
     (acl.resource.kind, acl.resource.pattern, &acl.resource.name)
 }
 
 /// Compares a text with two that are joined, without joining them.
-#[inline]
 fn compare(text: &str, [first, second]: [&str; 2]) -> Ordering {
     match text.strip_prefix(first) {
         Some(rest) => rest.cmp(second),

@@ -15,7 +15,6 @@ pub struct DeniedFetch(Vec<(usize, FetchPartition)>);
 
 impl DeniedFetch {
     /// Takes the denied partitions out of the plan.
-    #[inline]
     pub fn take(session: &Session, plan: &mut FetchPlan) -> Self {
         if !session.is_watched() {
             return Self::default();
@@ -48,7 +47,6 @@ impl DeniedFetch {
     }
 
     /// Puts the denied partitions back into the plan, and their errors into the results.
-    #[inline]
     pub fn put_back(
         self,
         plan: &mut FetchPlan,

@@ -56,7 +56,6 @@ const PAUSE_FOR_RECORDS: Duration = Duration::from_millis(500);
 /// The pause if it has none to wait for the disk.
 const PAUSE_FOR_DISK: Duration = Duration::from_millis(100);
 
-#[inline]
 pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
     let version = cx.version();
     let broker = cx.broker();
@@ -115,7 +114,6 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
 }
 
 /// Calls `each` with the log slices in the response, in encoding order.
-#[inline]
 pub fn each_slice(response: &FetchResponse, each: &mut dyn FnMut(&Bytes)) {
     for records in response
         .responses
@@ -140,12 +138,10 @@ struct Fetch {
 }
 
 impl Fetch {
-    #[inline]
     fn route(&self) -> Option<&Route> {
         self.route.as_ref().map(|it| &it.route)
     }
 
-    #[inline]
     fn reply(
         mut self,
         broker: &Broker,
@@ -212,7 +208,6 @@ impl Fetch {
         fetched
     }
 
-    #[inline]
     fn respond(mut self, fetched: Vec<PartitionFetch>, isolation: Isolation) -> FetchResponse {
         let bytes = || fetched.iter().map(PartitionFetch::len).sum();
         let throttle_time_ms = match self.quota.charge(bytes) {
@@ -264,7 +259,6 @@ impl Fetch {
         response
     }
 
-    #[inline]
     fn note_reads(&self, fetched: &[PartitionFetch], now: Mono) {
         let session = &self.session;
         let fetches = session.fetches.get_or_init(|| {
@@ -276,7 +270,6 @@ impl Fetch {
         fetches.note(reads, self.has_session, now);
     }
 
-    #[inline]
     fn count(&self, fetch: &PartitionFetch, wanted: &FetchPartition) {
         let replicas = &self.session.broker.replicas;
         match fetch {
@@ -312,7 +305,6 @@ impl Fetch {
     }
 
     /// Clients that do not support zstd get an error if the topic uses it (KIP-110).
-    #[inline]
     fn refuse_zstd(&self, fetch: PartitionFetch, wanted: &FetchPartition) -> PartitionFetch {
         if self.version >= ZSTD_SINCE || fetch.is_empty() {
             return fetch;
@@ -366,7 +358,6 @@ impl Fetch {
     }
 }
 
-#[inline]
 fn outcome(fetch: &PartitionFetch) -> PartitionResult {
     match fetch {
         PartitionFetch::Failed(_) | PartitionFetch::OutOfRange { .. } => PartitionResult {

@@ -23,7 +23,6 @@ const TOPIC_IDS_SINCE: i16 = 13;
 /// than this, looking for repetitions costs more than it can save.
 const REPEATS_IGNORED: usize = 16;
 
-#[inline]
 pub(super) fn session_request(cx: &Context, request: FetchRequest) -> SessionRequest {
     let uses_topic_ids = cx.version() >= TOPIC_IDS_SINCE;
     let name_of = |name: &TopicName| match cx.broker().replicas.topic(name) {
@@ -90,7 +89,6 @@ pub(super) fn topic_responses<'a>(
     topics
 }
 
-#[inline]
 fn topic_response(topic: &FetchTopic, first: PartitionData) -> FetchableTopicResponse {
     let response = FetchableTopicResponse::default().with_partitions(vec![first]);
     match &topic.name {
@@ -101,7 +99,6 @@ fn topic_response(topic: &FetchTopic, first: PartitionData) -> FetchableTopicRes
     }
 }
 
-#[inline]
 fn partition_data(
     version: i16,
     wanted: &FetchPartition,

@@ -18,7 +18,6 @@ pub(super) struct FetchRoute {
 
 impl FetchRoute {
     /// `None` if only leaders serve this request.
-    #[inline]
     pub(super) fn of(cx: &Context, request: &FetchRequest) -> Option<Self> {
         let (broker, rack) = (cx.broker(), request.rack_id.as_str());
         let has_selector = broker.config().replication.replica_selector.is_some();

@@ -42,7 +42,6 @@ pub struct Unverified {
 ///
 /// # Errors
 /// INVALID_PRODUCER_ID_MAPPING if the batches of the transaction have different producers.
-#[inline]
 pub fn needed(cx: &Context, request: &ProduceRequest) -> Result<Option<Unverified>, ErrorCode> {
     let Some(transactional_id) = &request.transactional_id else {
         return Ok(None);

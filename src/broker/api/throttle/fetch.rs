@@ -21,7 +21,6 @@ pub struct FetchQuota {
 }
 
 impl FetchQuota {
-    #[inline]
     pub fn of(cx: &Context, request: &FetchRequest) -> Self {
         Self {
             client: Limited::of_context(cx),
@@ -63,7 +62,6 @@ impl FetchQuota {
     }
 
     /// Lowers the requested bytes to what fits into the quota.
-    #[inline]
     pub fn at_most(&self, max_bytes: i32) -> i32 {
         let limited = self.client.as_ref().and_then(|limited| {
             let quotas = &limited.session.broker.quotas;

@@ -34,7 +34,6 @@ struct Limited {
 }
 
 impl Limited {
-    #[inline]
     fn of(session: &Arc<Session>, header: &RequestHeader) -> Option<Self> {
         let is_limited = session.broker.quotas.is_set() && session.node().is_none();
         is_limited.then(|| Self {
@@ -44,7 +43,6 @@ impl Limited {
         })
     }
 
-    #[inline]
     fn of_context(cx: &Context) -> Option<Self> {
         Self::of(cx.session, cx.header)
     }
@@ -79,7 +77,6 @@ impl Limited {
 }
 
 /// `throttle_time_ms` of a response.
-#[inline]
 pub fn in_millis(throttle: Duration) -> i32 {
     i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX)
 }
@@ -98,7 +95,6 @@ struct Measured {
 
 impl Charge {
     /// Call this before the handler.
-    #[inline]
     pub fn begin(session: &Arc<Session>, header: &RequestHeader, bytes: usize) -> Self {
         let Some(client) = Limited::of(session, header) else {
             return Self(None);
@@ -128,13 +124,11 @@ impl Charge {
 
     /// Whether the next request must wait for this one's response and pause. Otherwise a producer could
     /// append without a limit while its responses wait for a disk or a follower.
-    #[inline]
     pub fn exceeds_quota(&self) -> bool {
         self.0.as_ref().is_some_and(|it| !it.produced.is_zero())
     }
 
     /// Call this when the handler has returned.
-    #[inline]
     pub fn handled(&mut self) {
         if let Some(measured) = &mut self.0 {
             measured.took = measured.client.now().since(measured.began);
@@ -143,7 +137,6 @@ impl Charge {
 
     /// Charges a request with a response, and sets the throttle time in it. Returns how long the
     /// connection must be muted after it is sent.
-    #[inline]
     pub fn answer(&self, api_key: i16, throttle_time_ms: Option<&mut i32>) -> Duration {
         // Handlers have set it for the quotas that they check themselves.
         let own = throttle_time_ms.as_deref().copied().unwrap_or(0);

@@ -37,7 +37,6 @@ impl Agreement {
 
 impl Broker {
     /// The time for timestamps of records: the wall clock, or that of the other nodes if it is wrong.
-    #[inline]
     pub fn record_time(&self) -> TimestampMs {
         self.membership.agreement.clock.record_time()
     }

@@ -58,7 +58,6 @@ impl Turn {
     }
 
     /// Call it with each complete frame. The memory stays with its bytes.
-    #[inline]
     pub fn complete(&mut self, frame: Bytes) -> Bytes {
         match std::mem::take(self) {
             Self::Granted(memory) => attach(frame, memory),

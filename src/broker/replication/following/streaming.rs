@@ -89,7 +89,6 @@ impl Task {
     }
 
     /// Does all work that needs no wait. Everything that is done shares one write to the leader.
-    #[inline]
     fn apply_and_confirm(&self, duplex: &mut Duplex) {
         let now = self.broker.clock.mono();
         loop {

@@ -138,7 +138,6 @@ impl Task {
         }
     }
 
-    #[inline]
     pub fn position(&self, id: &PartitionId, epoch: LeaderEpoch) -> Option<FetchPosition> {
         let topic = self.broker.replicas.topic_by_id(id.0)?;
         topic.partition(id.1)?.fetch_position(epoch)
@@ -151,7 +150,6 @@ impl Task {
     }
 
     /// Called when the leader has sent something.
-    #[inline]
     pub fn connected(&mut self) {
         if std::mem::take(&mut self.is_away) {
             self.broker.failovers.lock().connected(self.key.0);
@@ -170,7 +168,6 @@ impl Task {
     }
 
     /// Applies small work at once, and starts the rest.
-    #[inline]
     pub fn apply(&self, mut work: Vec<Work>) {
         self.write_aside(work.extract_if(.., |work| work.is_joining).collect());
         if work.iter().map(Work::bytes).sum::<usize>() > INLINE_BYTES {
@@ -206,7 +203,6 @@ impl Task {
         }
     }
 
-    #[inline]
     fn performed(&self, performed: Vec<Performed>) {
         let now = self.broker.clock.mono();
         self.fetcher.lock().performed(performed, now);

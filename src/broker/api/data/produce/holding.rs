@@ -23,7 +23,6 @@ use klamm_replica::partition::Acks;
 /// With `acks=0`. Until then, the node does not notice a producer that has gone.
 const LONGEST_HOLD: Duration = Duration::from_secs(300);
 
-#[inline]
 pub(super) fn must_wait(cx: &Context, request: &ProduceRequest) -> bool {
     let image = cx.broker().metadata.image();
     if image.links().all().is_empty() {

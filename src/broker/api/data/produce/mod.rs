@@ -68,7 +68,6 @@ const WORK_MAX_BYTES: usize = 128 << 20;
 /// What the message for an invalid record counts. It is far larger than the smallest record.
 const RECORD_ERROR_BYTES: usize = 1024;
 
-#[inline]
 pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
     let acks = match request.acks {
         0 => Acks::None,
@@ -116,7 +115,6 @@ pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
 }
 
 /// While a disk keeps many threads waiting, a request first waits for the turn of its own disks.
-#[inline]
 fn write_in_turn(
     cx: &Context,
     request: ProduceRequest,
@@ -157,7 +155,6 @@ fn write_in_turn(
     }))
 }
 
-#[inline]
 fn hosted_topic(cx: &Context, topic: &TopicProduceData) -> Option<Arc<HostedTopic>> {
     let replicas = &cx.broker().replicas;
     if cx.version() >= 13 {
@@ -168,7 +165,6 @@ fn hosted_topic(cx: &Context, topic: &TopicProduceData) -> Option<Arc<HostedTopi
 }
 
 /// The steps after the verification.
-#[inline]
 fn write_all(
     cx: &Context,
     request: ProduceRequest,
@@ -255,7 +251,6 @@ impl From<Refusal> for Failure {
 }
 
 impl Produce {
-    #[inline]
     fn write_topic(
         &mut self,
         cx: &Context,
@@ -311,7 +306,6 @@ impl Produce {
     }
 
     /// Validates and appends a batch. Pass the result to [`Self::finish`].
-    #[inline]
     fn write(&mut self, cx: &Context, batch: &Batch<'_>) -> Result<Appended, Failure> {
         let (topic, partition) = destination(cx, batch)?;
         let config = topic.config();
@@ -334,7 +328,6 @@ impl Produce {
         Ok((appended, validated.header().record_count.max(0) as u64))
     }
 
-    #[inline]
     fn validate(
         &mut self,
         cx: &Context,
@@ -370,7 +363,6 @@ impl Produce {
         Ok(validated)
     }
 
-    #[inline]
     fn append(
         &mut self,
         partition: Arc<Partition>,
@@ -408,7 +400,6 @@ impl Produce {
     }
 
     /// Counts the final result of a batch, and returns its row of the response.
-    #[inline]
     fn finish(
         &mut self,
         cx: &Context,
@@ -459,7 +450,6 @@ impl Produce {
         row
     }
 
-    #[inline]
     fn respond(self, cx: &Context, mut response: ProduceResponse) -> Reply<ProduceResponse> {
         if !self.forwarded.is_empty() {
             return forwarding::respond(cx, self, response);
@@ -497,7 +487,6 @@ impl Produce {
 }
 
 /// The partition of a batch, if this client may write to it now.
-#[inline]
 fn destination<'a>(
     cx: &Context,
     batch: &Batch<'a>,
