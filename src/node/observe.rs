@@ -126,11 +126,10 @@ impl Observed {
         out.request_memory(broker.request_memory.limit(), broker.request_memory.free());
         out.fetch_sessions({
             let sessions = &broker.fetch_sessions;
-            let (followers, followed) = broker.replication.follower_sessions.size();
             let (streams, streamed) = broker.replication.senders.size();
             FetchSessionGauges {
-                sessions: sessions.count() + followers + streams,
-                partitions: sessions.partitions() + followed + streamed,
+                sessions: sessions.count() + streams,
+                partitions: sessions.partitions() + streamed,
                 evictions: sessions.evictions(),
             }
         });

@@ -288,10 +288,7 @@ pub enum Purpose {
     Control = 1,
     /// Forwarded requests.
     Requests = 2,
-    /// Fetches of followers.
-    Fetch = 3,
-    /// Fetches of followers that flush what they got before the next fetch.
-    DurableFetch = 4,
+    // 3 and 4 are reserved.
     /// Transaction markers. Their responses wait for replicas.
     Markers = 5,
     /// Partitions that a transaction includes. Produce requests wait for the responses.
@@ -302,28 +299,25 @@ pub enum Purpose {
     ShareState = 8,
     /// Dead letters of share groups. A slow topic for them must not delay acknowledgements.
     DeadLetters = 9,
-    /// Copies of damaged records. Needs level 1 of `klamm.version`.
+    /// Copies of damaged records.
     Repair = 10,
-    /// Requests to connect to the sender. Their responses wait for that. Needs level 2 of `klamm.version`.
+    /// Requests to connect to the sender. Their responses wait for that.
     Callback = 11,
-    /// A [replication stream](super::replication) follows the handshake, instead of requests. Needs level 2
-    /// of `klamm.version`.
+    /// A [replication stream](super::replication) follows the handshake, instead of requests.
     Stream = 12,
-    /// The steps of a restore point. Commits wait for their responses. Needs level 3 of `klamm.version`.
+    /// The steps of a restore point. Commits wait for their responses.
     Backup = 13,
-    /// Questions about the lag of groups. Responses wait for disks. Needs level 3 of `klamm.version`.
+    /// Questions about the lag of groups. Responses wait for disks.
     Lag = 14,
-    /// Calls for the workers of share groups. Responses do not wait. Needs level 4 of `klamm.version`.
+    /// Calls for the workers of share groups. Responses do not wait.
     Workers = 15,
 }
 
 impl Purpose {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 14] = [
         Self::Quorum,
         Self::Control,
         Self::Requests,
-        Self::Fetch,
-        Self::DurableFetch,
         Self::Markers,
         Self::Transactions,
         Self::QuorumHeartbeat,

@@ -1,5 +1,5 @@
 //! What replicas tell each other beyond Kafka's protocol: the message ReadReplica, and tagged fields
-//! in Kafka's messages. They need at least level 1 of `klamm.version`.
+//! in Kafka's messages.
 
 use std::collections::BTreeMap;
 
@@ -11,15 +11,9 @@ use super::fields::{api, fields};
 /// The tag of a partition in an AlterPartition request: its leader has deleted the records before this
 /// offset.
 pub const DELETED_BEFORE: i32 = 10_000;
-/// The tag of a partition in an AlterPartition request, from level 4 on: its leader holds new appends, and the
+/// The tag of a partition in an AlterPartition request: its leader holds new appends, and the
 /// broker with this id has the earlier ones.
 pub const SUCCESSOR: i32 = 10_003;
-/// The tag of a partition in a Fetch response to a follower: compaction has removed tombstones or
-/// markers below this offset.
-pub const PURGED_TO: i32 = 10_001;
-/// The tag of a partition in a Fetch response to a follower: no throttle applies to these records. The
-/// field is empty.
-pub const UNTHROTTLED: i32 = 10_002;
 
 /// Tagged fields with one offset.
 pub fn tag_offset(tag: i32, offset: i64) -> BTreeMap<i32, Bytes> {
@@ -45,7 +39,7 @@ fields! {
         suspects: Vec<ReplicaOffset>,
         /// Records to return.
         read: Option<ReplicaOffset>,
-        /// Ignored. It tests whether large packets arrive. Sent from level 3 on.
+        /// Ignored. It tests whether large packets arrive.
         [tag 0] padding: Bytes,
     }
 

@@ -114,7 +114,7 @@ pub enum Content {
         records: Bytes,
         high_watermark: Offset,
         log_start: Offset,
-        /// See [`PURGED_TO`](super::repair::PURGED_TO).
+        /// Compaction has removed tombstones or markers below this offset.
         purged_to: Option<Offset>,
         /// No throttle applies to these records.
         is_exempt: bool,

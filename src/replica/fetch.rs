@@ -39,13 +39,6 @@ pub struct FetchLimits {
 pub enum PartitionFetch {
     Read(Box<PartitionRead>),
     Failed(ErrorCode),
-    /// The offset of a follower is not in the log. It continues at the log start offset.
-    OutOfRange {
-        log_start_offset: Offset,
-        high_watermark: Offset,
-        /// See [`klamm_storage::Log::released_producers`].
-        producers: Vec<u8>,
-    },
 }
 
 impl PartitionFetch {
@@ -53,7 +46,7 @@ impl PartitionFetch {
     pub fn len(&self) -> usize {
         match self {
             PartitionFetch::Read(read) => read.len,
-            PartitionFetch::Failed(_) | PartitionFetch::OutOfRange { .. } => 0,
+            PartitionFetch::Failed(_) => 0,
         }
     }
 
@@ -70,7 +63,7 @@ impl PartitionFetch {
                     || read.preferred_replica.is_some()
                     || read.is_in_older_segment
             }
-            PartitionFetch::Failed(_) | PartitionFetch::OutOfRange { .. } => true,
+            PartitionFetch::Failed(_) => true,
         }
     }
 
@@ -82,7 +75,7 @@ impl PartitionFetch {
     pub fn as_read(&self) -> Option<&PartitionRead> {
         match self {
             PartitionFetch::Read(read) => Some(read),
-            PartitionFetch::Failed(_) | PartitionFetch::OutOfRange { .. } => None,
+            PartitionFetch::Failed(_) => None,
         }
     }
 
@@ -291,7 +284,6 @@ pub async fn read_one(
     {
         PartitionFetch::Read(read) => Ok(*read),
         PartitionFetch::Failed(code) => Err(code),
-        PartitionFetch::OutOfRange { .. } => Err(ErrorCode::OffsetOutOfRange),
     }
 }
 
@@ -301,10 +293,7 @@ pub fn is_resident(fetched: &[PartitionFetch]) -> bool {
 }
 
 /// The requested partition. An unknown topic id has its own error code (KIP-516).
-pub(super) fn find(
-    replicas: &ReplicaManager,
-    wanted: &FetchPartition,
-) -> Result<Arc<Partition>, ErrorCode> {
+fn find(replicas: &ReplicaManager, wanted: &FetchPartition) -> Result<Arc<Partition>, ErrorCode> {
     let topic = match wanted.topic.id.is_nil() {
         false => replicas
             .topic_by_id(wanted.topic.id)
@@ -317,34 +306,6 @@ pub(super) fn find(
             .ok_or(ErrorCode::UnknownTopicOrPartition)?,
     };
     topic.partition_or_error(wanted.partition)
-}
-
-/// A failed read of a follower. The leader's log start offset tells it where to start again.
-pub(super) fn failed(
-    replicas: &ReplicaManager,
-    wanted: &FetchPartition,
-    code: ErrorCode,
-) -> PartitionFetch {
-    let is_out_of_range = code == ErrorCode::OffsetOutOfRange;
-    let partition = find(replicas, wanted).ok().filter(|_| is_out_of_range);
-    let restart = partition.and_then(|partition| {
-        partition.with_log(|log| PartitionFetch::OutOfRange {
-            log_start_offset: log.copy_start(),
-            high_watermark: log.high_watermark(),
-            producers: log.released_producers(log.copy_start()),
-        })
-    });
-    restart.unwrap_or(PartitionFetch::Failed(code))
-}
-
-/// Whether a follower may know newer metadata. Usually this broker gets it within moments.
-pub(super) fn may_lack_metadata(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::UnknownLeaderEpoch
-            | ErrorCode::UnknownTopicId
-            | ErrorCode::UnknownTopicOrPartition
-    )
 }
 
 /// Registrations of a waiting fetch in its partitions; removed on drop.

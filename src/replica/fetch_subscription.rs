@@ -1,4 +1,4 @@
-//! Tells the stream or the fetches of a follower which partitions have something new, so that the
+//! Tells the stream of a follower or the fetch session of a consumer which partitions have something new, so that the
 //! others cost nothing. Pure.
 //!
 //! The subscription belongs to a stream or fetch session, and lives as long as it. Its partitions
@@ -28,18 +28,9 @@ struct State {
     offsets: Vec<Place>,
     /// The stream or fetch that waits for news. An earlier fetch no longer gets signals.
     fetch: Option<Arc<Signal>>,
-    is_stream: bool,
 }
 
 impl Subscription {
-    /// The signal is also raised for the first new offsets, so that the stream can set a timer.
-    pub fn of_stream() -> (Arc<Self>, Arc<Signal>) {
-        let subscription = Arc::new(Self::default());
-        subscription.state.lock().is_stream = true;
-        let signal = subscription.start_fetch();
-        (subscription, signal)
-    }
-
     /// Reports a partition to read. Returns the signal to raise after the partition's lock is
     /// released.
     pub fn add_records(&self, place: Place) -> Option<Arc<Signal>> {
@@ -48,12 +39,14 @@ impl Subscription {
         state.fetch.clone()
     }
 
-    /// Like [`Self::add_records`].
+    /// Like [`Self::add_records`]. Only the first new offsets return the signal, so that the stream sets a timer.
     pub fn add_offsets(&self, place: Place) -> Option<Arc<Signal>> {
         let mut state = self.state.lock();
         state.offsets.push(place);
-        let is_first = state.is_stream && state.offsets.len() == 1;
-        state.fetch.as_ref().filter(|_| is_first).cloned()
+        if state.offsets.len() > 1 {
+            return None;
+        }
+        state.fetch.clone()
     }
 
     pub fn take_records(&self) -> Vec<Place> {
@@ -68,7 +61,7 @@ impl Subscription {
         !self.state.lock().offsets.is_empty()
     }
 
-    /// Starts a new fetch, and wakes the previous one if it still waits, so that it ends.
+    /// Starts a stream or a new fetch, and wakes the previous one if it still waits, so that it ends.
     pub fn start_fetch(&self) -> Arc<Signal> {
         let signal = Arc::new(Signal::default());
         let previous = self.state.lock().fetch.replace(signal.clone());
@@ -76,13 +69,5 @@ impl Subscription {
             previous.raise();
         }
         signal
-    }
-
-    /// Ends a fetch, unless a newer one has replaced it.
-    pub fn end_fetch(&self, signal: &Arc<Signal>) {
-        self.state
-            .lock()
-            .fetch
-            .take_if(|current| Arc::ptr_eq(current, signal));
     }
 }

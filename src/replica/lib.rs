@@ -5,7 +5,6 @@ pub mod aborted;
 pub mod acknowledgement;
 pub mod disk_queues;
 pub mod fetch;
-pub mod fetch_follower;
 pub mod fetch_route;
 pub mod fetch_session;
 pub mod fetch_subscription;

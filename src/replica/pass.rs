@@ -6,65 +6,18 @@ use std::sync::Arc;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, Offset};
 use klamm_base::time::Mono;
-use klamm_protocol::record::batches::batches;
 
-use crate::fetch_session::FetchPartition;
-use crate::fetch_subscription::{Place, Subscription};
-use crate::isolation::Isolation;
-use crate::isr_tracker::FollowerIdentity;
+use crate::fetch_subscription::Place;
 use crate::partition::{
-    Backlog, FollowerFetch, FollowerRead, Partition, PartitionRead, ReadRequest, Restriction,
+    Backlog, FollowerFetch, FollowerRead, Partition, PartitionRead, Restriction,
 };
-use crate::throttle::{Limit, Lines, Marks, NO_TURN, Throttles, Turn};
+use crate::throttle::{Limit, Lines, Marks, Throttles, Turn};
 
-/// Most bytes of exempt records for a follower that waits for its turn, and so names no limit.
-const EXEMPT_BYTES: usize = 1 << 20;
-
-/// What to do with a backlog, and the most bytes of one read.
-pub(super) fn read_limit(wanted: &FetchPartition) -> (Backlog, usize) {
-    match wanted.max_bytes {
-        NO_TURN => (Backlog::Hold, EXEMPT_BYTES),
-        bytes => (Backlog::Check, bytes.max(1) as usize),
-    }
-}
-
-impl<'a> FollowerFetch<'a> {
-    /// A read of what a follower has named, which is no progress.
-    pub(super) fn of(
-        wanted: &FetchPartition,
-        from: FollowerIdentity,
-        subscription: &'a Arc<Subscription>,
-        place: Place,
-    ) -> Self {
-        let (backlog, max_bytes) = read_limit(wanted);
-        Self {
-            from,
-            is_progress: false,
-            request: ReadRequest {
-                offset: wanted.fetch_offset,
-                max_bytes,
-                at_least_one_batch: true,
-                current_leader_epoch: wanted.current_leader_epoch,
-                last_fetched_epoch: wanted.last_fetched_epoch,
-                isolation: Isolation::ReadUncommitted,
-            },
-            sent_to: None,
-            log_start: wanted.log_start_offset,
-            subscription,
-            place,
-            backlog,
-            has_readers: wanted.has_readers,
-        }
-    }
-}
-
-/// Reads a partition. Records that it holds back are read if the throttles permit. With `is_first`, their
-/// first batch ignores the limit.
+/// Reads a partition. Records that it holds back are read if the throttles permit.
 pub(super) fn read_throttled(
     partition: &Arc<Partition>,
     mut fetch: FollowerFetch<'_>,
     lines: &mut Lines<Place>,
-    is_first: bool,
     now: Mono,
 ) -> Result<(FollowerRead, Option<Pass>), ErrorCode> {
     let read = partition.read_for_follower(&fetch)?;
@@ -73,16 +26,11 @@ pub(super) fn read_throttled(
         return Ok((read, Some(Pass::Exempt)));
     };
     let has_turn = fetch.backlog != Backlog::Hold;
-    let has_room = fetch.request.max_bytes > 0 || fetch.request.at_least_one_batch;
-    let request = || Pass::request(lines, fetch.place, restriction, has_turn, now);
-    let Some(pass) = has_room.then(request).flatten() else {
+    let Some(pass) = Pass::request(lines, fetch.place, restriction, has_turn, now) else {
         return Ok((read, None));
     };
     (fetch.is_progress, fetch.backlog) = (false, Backlog::Read);
     fetch.request.max_bytes = fetch.request.max_bytes.min(pass.bytes());
-    // A throttled read is often smaller than a batch. It must make progress even if busy
-    // partitions come first in every response.
-    fetch.request.at_least_one_batch |= is_first || matches!(pass, Pass::Turn(..));
     let permitted = FollowerRead {
         isr_change_is_due: read.isr_change_is_due,
         ..partition.read_for_follower(&fetch)?
@@ -158,7 +106,7 @@ impl Bill {
         }
     }
 
-    /// `offset` is the one that `follower` has fetched.
+    /// `offset` is the one at which the read begins.
     pub(super) fn settle(
         self,
         read: &mut PartitionRead,
@@ -166,13 +114,6 @@ impl Bill {
         offset: Offset,
         throttles: &Throttles,
     ) {
-        // The follower discards an incomplete last batch, which would waste a part of the rate. A
-        // malformed batch is sent, so that the follower reports it.
-        let mut complete = batches(&read.records);
-        if complete.all(|batch| batch.is_ok()) && complete.position() > 0 {
-            read.len = complete.position();
-            read.records.truncate(read.len);
-        }
         read.is_exempt = matches!(self.pass, Pass::Credit(_) | Pass::Exempt);
         let limit = match self.pass {
             Pass::Turn(limit, _) => Some(limit),

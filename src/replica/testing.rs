@@ -146,7 +146,7 @@ pub fn follower(id: BrokerId) -> FollowerIdentity {
     }
 }
 
-/// A follower's fetch from `offset` on, outside of a session.
+/// Confirms `offset` for a follower, and reads from there on.
 pub fn fetch(
     partition: &Arc<Partition>,
     id: BrokerId,
@@ -164,7 +164,7 @@ pub fn fetch(
             last_fetched_epoch,
             isolation: Isolation::ReadUncommitted,
         },
-        sent_to: None,
+        sent_to: offset,
         log_start: 0,
         subscription: &Arc::<Subscription>::default(),
         place: 0,
@@ -173,7 +173,7 @@ pub fn fetch(
     })
 }
 
-/// The position of a follower's next fetch, after the flush that it may have to wait for.
+/// The position that a follower confirms next, after the flush that it may have to wait for.
 pub fn flushed_position(partition: &Partition, epoch: LeaderEpoch) -> Option<FetchPosition> {
     loop {
         let position = partition.fetch_position(epoch)?;

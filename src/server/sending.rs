@@ -38,13 +38,11 @@ pub async fn serve(
     // A stream of an earlier run must not replace the current one.
     identify(session, follower, open.broker_epoch)?;
     let replication = &session.broker.replication;
-    replication.follower_sessions.end(follower);
-    let throttles = replication.follower_sessions.throttles.clone();
     let stream = Stream {
         session,
         follower,
         broker_epoch: open.broker_epoch,
-        sender: replication.senders.open(follower, &open, throttles),
+        sender: replication.senders.open(follower, &open),
         duplex,
         loads: FuturesUnordered::new(),
     };

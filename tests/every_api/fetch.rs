@@ -54,7 +54,7 @@ fn batch_that_does_not_fit_is_left_for_the_next_fetch() {
 
 /// A client must not move the high watermark by pretending to be a follower.
 #[test]
-fn fetch_of_a_follower_needs_a_connection_between_nodes() {
+fn fetch_with_a_replica_id_is_refused() {
     let node = TestNode::start(&[]);
     let mut client = node.connect();
     client.make_topic("one");
@@ -62,10 +62,8 @@ fn fetch_of_a_follower_needs_a_connection_between_nodes() {
         .with_replica_id(BrokerId(2))
         .with_replica_epoch(1);
     let request = FetchRequest::default().with_replica_state(follower);
-    for (version, refused) in [
-        (16, ErrorCode::UnsupportedVersion),
-        (18, ErrorCode::ClusterAuthorizationFailed),
-    ] {
+    let refused = ErrorCode::ClusterAuthorizationFailed;
+    for version in [16, 18] {
         let response = client.call(version, &request);
         assert_eq!(error(response.error_code), Some(refused));
     }

@@ -34,7 +34,6 @@ const PURE_FOLDERS: &[&str] = &[
     "registry/api",
     "registry/decide",
     "registry/model",
-    "replica/fetch_follower",
     "replica/fetcher",
     "replica/partition",
     "replica/sender",

@@ -192,7 +192,7 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
             .reconfigure(TransactionConfig::of(&broker.config(), transaction_version));
     }
     let following = &broker.replication.following;
-    let has_new_fetchers = following.reconfigure(broker, new);
+    let has_new_fetchers = following.reconfigure(broker);
     let reconfigured = reconfigured_topics(broker, change, configured);
     // Deletions first: one controller round may delete a topic and create another with the same
     // name.

@@ -19,7 +19,6 @@ use self::repair::Repair;
 use klamm_base::config::def::replication::ReplicationConfig;
 use klamm_base::metrics::Samples;
 use klamm_base::time::Mono;
-use klamm_replica::fetch_follower::FollowerSessions;
 use klamm_replica::isr_changes::IsrChanges;
 use klamm_replica::sender::Senders;
 
@@ -27,9 +26,8 @@ use klamm_replica::sender::Senders;
 pub struct Replication {
     /// What this broker copies from leaders.
     pub following: Following,
-    /// What followers copy from this broker, in streams or with fetches.
+    /// What followers copy from this broker.
     pub senders: Senders,
-    pub follower_sessions: FollowerSessions,
     pub isr_changes: IsrChanges,
     pub repair: Repair,
     progress: Mutex<Progress>,
@@ -39,14 +37,14 @@ impl Replication {
     /// Applies the rates of the throttles.
     pub fn reconfigure(&self, config: &ReplicationConfig, now: Mono) {
         let reassignment = config.reassignment_rate();
-        let (incoming, outgoing) = (&self.following.throttles, &self.follower_sessions.throttles);
+        let (incoming, outgoing) = (&self.following.throttles, &self.senders.throttles);
         incoming.set_rates(config.follower_throttled_rate, reassignment, now);
         outgoing.set_rates(config.leader_throttled_rate, reassignment, now);
     }
 
     pub fn collect(&self, out: &mut Samples, now: Mono) {
         self.progress.lock().collect(out);
-        let (incoming, outgoing) = (&self.following.throttles, &self.follower_sessions.throttles);
+        let (incoming, outgoing) = (&self.following.throttles, &self.senders.throttles);
         out.replication_throttles(incoming.gauges(now), outgoing.gauges(now));
     }
 }

@@ -6,7 +6,6 @@
 //! Without `checks_responses`, a faulty broker can make a client reserve too much memory. That ends a
 //! command, but must not end a node.
 
-use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -64,27 +63,6 @@ pub struct Connection {
     outgoing: mpsc::Sender<Outgoing>,
     waiters: Arc<Waiters>,
     tasks: Subtasks<Option<Half>>,
-}
-
-/// A request whose response has not arrived yet. Keeps the connection open.
-pub struct Started<R> {
-    connection: Arc<Connection>,
-    version: i16,
-    answered: oneshot::Receiver<Result<Bytes, ClientError>>,
-    request: PhantomData<R>,
-}
-
-impl<R: ApiRequest> Started<R> {
-    pub fn address(&self) -> &Address {
-        self.connection.address()
-    }
-
-    /// Waits for the response, without a limit. A cancelled wait can be continued.
-    pub async fn response(&mut self) -> Result<R::Response, ClientError> {
-        let answered = (&mut self.answered).await;
-        let frame = answered.unwrap_or_else(|_| Err(self.connection.broken(R::name())))?;
-        self.connection.decode::<R>(frame, self.version)
-    }
 }
 
 /// What the frame of a message depends on. With it, that code is compiled once, and not for each API.
@@ -362,22 +340,6 @@ impl Connection {
         })
         .await?;
         done.await.map_err(|_| self.broken(R::name()))
-    }
-
-    /// Sends a request without waiting for its response, so that others can follow. Responses arrive
-    /// in the order of the requests.
-    pub async fn start<R: ApiRequest>(
-        self: &Arc<Self>,
-        request: &R,
-        version: i16,
-    ) -> Result<Started<R>, ClientError> {
-        let frame = self.encode(request, version)?;
-        Ok(Started {
-            answered: self.post(R::name(), frame).await?,
-            connection: self.clone(),
-            version,
-            request: PhantomData,
-        })
     }
 
     /// Not generic, because it would be compiled for each type of request in each crate.

@@ -24,7 +24,7 @@ pub use admission::{Admission, Admitted};
 pub use credentials::{Credentials, SavedLogin, SignOnClient, TokenProvider, TokenSource};
 pub use duplex::Duplex;
 pub use error::{ClientError, kafka_name};
-pub use exchange::{Connection, Started};
+pub use exchange::Connection;
 pub use login::{has_provider, login_of, token_file};
 pub use options::ClientOptions;
 pub use resolver::{NameService, Resolved, Resolver, SystemNames};

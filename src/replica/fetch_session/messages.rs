@@ -50,11 +50,7 @@ pub struct FetchPartition {
     pub fetch_offset: Offset,
     /// −1 if the client does not check for divergence (before version 12, KIP-595).
     pub last_fetched_epoch: LeaderEpoch,
-    /// Log start offset of a follower; −1 from consumers.
-    pub log_start_offset: Offset,
     pub max_bytes: i32,
-    /// A follower wants each new high watermark at once, because consumers read from it.
-    pub has_readers: bool,
 }
 
 /// The session fields of a request.

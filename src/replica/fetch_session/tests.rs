@@ -24,9 +24,7 @@ fn partition(n: i32) -> FetchPartition {
         current_leader_epoch: -1,
         fetch_offset: 0,
         last_fetched_epoch: -1,
-        log_start_offset: -1,
         max_bytes: 100,
-        has_readers: false,
     }
 }
 

@@ -1,19 +1,15 @@
-//! What to do with an answer of the leader, and after a failure.
+//! What to do with a part that the leader has sent, and after a failure.
 
 use std::time::Duration;
 
-use kafka_protocol::messages::FetchResponse;
-use kafka_protocol::messages::fetch_response::PartitionData;
 use tracing::{debug, warn};
 
 use super::stream::Stream;
-use super::{Fetcher, Obstacle, PartitionId, Performed, Session, State, Step, Work};
-use crate::fetch_session::INVALID_SESSION_ID;
+use super::{Fetcher, Obstacle, PartitionId, Performed, State, Step, Work};
 use crate::partition::{FetchedRecords, FollowError};
 use klamm_base::ErrorCode;
 use klamm_base::ids::Offset;
 use klamm_base::time::Mono;
-use klamm_protocol::repair::{PURGED_TO, UNTHROTTLED, tagged_offset};
 use klamm_protocol::replication::Content;
 use klamm_storage::leader_epochs::EpochEnd;
 
@@ -23,61 +19,6 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const WARN_AFTER: u32 = 8;
 
 impl Fetcher {
-    /// Takes the answer to the oldest request in flight. Returns what to do; pass the results to
-    /// [`Self::performed`].
-    pub fn answered(&mut self, response: FetchResponse, now: Mono) -> Vec<Work> {
-        debug_assert!(self.in_flight() > 0, "every answer has a request");
-        self.answered += 1;
-        if matches!(self.session, Session::Closed { .. }) {
-            // The session was given up after this request was sent.
-            return Vec::new();
-        }
-        if let Some(code) = ErrorCode::try_from_code(response.error_code) {
-            self.close_session();
-            self.failures += 1;
-            self.failing_since.get_or_insert(now);
-            // A leader that has restarted or evicted the session accepts a new one at once.
-            let is_gone = matches!(
-                code,
-                ErrorCode::FetchSessionIdNotFound
-                    | ErrorCode::InvalidFetchSessionEpoch
-                    | ErrorCode::FetchSessionTopicIdError
-            );
-            if !is_gone || self.failures > 1 {
-                self.retry_at = Some(now + pause(self.failures, self.max_pause));
-            }
-            debug!(%code, "the leader refused a fetch");
-            return Vec::new();
-        }
-        (self.failures, self.failing_since) = (0, None);
-        match (self.session, response.session_id) {
-            (Session::Opening, INVALID_SESSION_ID) => self.session = Session::Refused,
-            (Session::Opening, id) => self.session = Session::Open { id, epoch: 1 },
-            // The leader closes a session without partitions.
-            (Session::Open { .. }, INVALID_SESSION_ID) => self.close_session(),
-            _ => {}
-        }
-        let mut work = Vec::new();
-        for topic in response.responses {
-            for data in topic.partitions {
-                let id = (topic.topic_id, data.partition_index);
-                work.extend(self.part(id, data, now));
-            }
-        }
-        work
-    }
-
-    /// Decides about one part of an answer.
-    fn part(&mut self, id: PartitionId, data: PartitionData, now: Mono) -> Option<Work> {
-        let followed = self.followed.get(&id)?;
-        let named = followed
-            .named
-            .filter(|named| named.request <= self.answered && followed.state == State::Fetching)?;
-        let step = self.step(id, content_of(data), now)?;
-        let at = named.position;
-        Some(self.begin(id, at.offset, step, at.is_joining, now))
-    }
-
     /// What to do with a part. After an error, the partition pauses instead.
     pub(super) fn step(&mut self, id: PartitionId, content: Content, now: Mono) -> Option<Step> {
         let followed = self.followed.get_mut(&id)?;
@@ -140,7 +81,7 @@ impl Fetcher {
         }
     }
 
-    /// Takes results of an answer's work, all at once or one after the other. The partitions are then
+    /// Takes the results of [`Work`], all at once or one after the other. The partitions are then
     /// named at their new positions.
     pub fn performed(&mut self, results: Vec<Performed>, now: Mono) {
         for Performed {
@@ -177,23 +118,12 @@ impl Fetcher {
         }
     }
 
-    /// The connection failed, so its stream has ended, or no request in flight will be answered.
+    /// The connection failed, so its stream has ended.
     pub fn disconnected(&mut self, now: Mono) {
         self.stream = Stream::default();
-        self.answered = self.sent;
         self.failing_since.get_or_insert(now);
         self.failures += 1;
         self.retry_at = Some(now + pause(self.failures, self.max_pause));
-        self.close_session();
-    }
-
-    fn close_session(&mut self) {
-        let previous = match self.session {
-            Session::Open { id, .. } => id,
-            Session::Closed { previous } => previous,
-            Session::Opening | Session::Refused => INVALID_SESSION_ID,
-        };
-        self.session = Session::Closed { previous };
     }
 
     /// Fetches a partition again later, and without it until then.
@@ -220,29 +150,6 @@ impl Fetcher {
         self.pauses.insert((until, id));
         self.changed.insert(id);
         self.note_trouble(id, obstacle, why, now);
-    }
-}
-
-fn content_of(data: PartitionData) -> Content {
-    let diverging = data.diverging_epoch;
-    match ErrorCode::try_from_code(data.error_code) {
-        None if diverging.epoch >= 0 => Content::Diverging {
-            epoch: diverging.epoch,
-            end_offset: diverging.end_offset,
-        },
-        None => Content::Records {
-            records: data.records.unwrap_or_default(),
-            high_watermark: data.high_watermark,
-            log_start: data.log_start_offset,
-            purged_to: tagged_offset(&data.unknown_tagged_fields, PURGED_TO),
-            is_exempt: data.unknown_tagged_fields.contains_key(&UNTHROTTLED),
-        },
-        Some(ErrorCode::OffsetOutOfRange) if data.log_start_offset >= 0 => Content::OutOfRange {
-            log_start: data.log_start_offset,
-            high_watermark: data.high_watermark,
-            producers: Default::default(),
-        },
-        Some(_) => Content::Failed(data.error_code),
     }
 }
 

@@ -21,7 +21,6 @@ use klamm_base::hash::RandomState;
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicId, TopicPartition};
 use klamm_base::metadata::{PartitionRegistration, TopicImage};
 use klamm_base::tasks::DiskMutex;
-use klamm_protocol::peer::Purpose;
 
 /// A fetcher with what its task needs.
 #[derive(Default)]
@@ -87,12 +86,16 @@ impl Fetchers {
         disk_of: impl Fn(i32) -> usize,
     ) -> BTreeSet<FetcherKey> {
         let mut places = self.topics.remove(&topic.id).unwrap_or_default();
-        let purpose = purpose_of(config);
+        let is_durable = has_durable_stream(config);
         let mut changed = BTreeSet::new();
         for (number, registration) in numbers.filter_map(|n| Some((n, topic.partition(n)?))) {
             let id: PartitionId = (topic.id, number);
             let leader = leader_of(broker_id, registration);
-            let key = leader.map(|leader| (leader, purpose, self.number_for(id, disk_of(number))));
+            let key = leader.map(|leader| FetcherKey {
+                leader,
+                is_durable,
+                number: self.number_for(id, disk_of(number)),
+            });
             if let Some(before) = places.get(&number).filter(|before| Some(**before) != key) {
                 if self.leave(before, id) {
                     changed.insert(*before);
@@ -191,12 +194,5 @@ fn marks_of(
     Marks {
         is_listed: listed.contains(number, broker_id),
         is_added: registration.adding().contains(&broker_id),
-    }
-}
-
-fn purpose_of(config: &TopicConfig) -> Purpose {
-    match has_durable_stream(config) {
-        true => Purpose::DurableFetch,
-        false => Purpose::Fetch,
     }
 }

@@ -1,8 +1,5 @@
 //! What this broker copies from one leader as a follower: where each partition continues, and what to
-//! do with each part that the leader sends. Pure.
-//!
-//! From level 2 of `klamm.version` on, the parts arrive in a [`stream`]. Below it, they answer each
-//! [`request`] of a fetch session.
+//! do with each part that the leader sends in the [`stream`]. Pure.
 //!
 //! Invariants:
 //! - only partitions whose position or turn has changed are named to the leader, so the work follows the
@@ -16,7 +13,6 @@ mod fetchers;
 mod obstacles;
 mod perform;
 mod position;
-mod request;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -32,33 +28,33 @@ pub use self::fetchers::{Fetchers, SharedFetcher};
 pub use self::obstacles::Hindered;
 pub use self::perform::{Performed, Unflushed, perform};
 use self::stream::Stream;
-use super::fetch_session::INVALID_SESSION_ID;
 use super::partition::{FetchPosition, FetchedRecords};
 use super::throttle::{Lines, Marks, Turn};
 use klamm_base::hash::HashMap;
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use klamm_base::time::Mono;
-use klamm_protocol::peer::Purpose;
 use klamm_protocol::replication::Number;
 use klamm_storage::leader_epochs::EpochEnd;
 
-/// Most requests without an answer.
-pub const MAX_IN_FLIGHT: u64 = 2;
-
-/// The leader, the purpose of the connection to it, and the number among `num.replica.fetchers`.
-pub type FetcherKey = (BrokerId, Purpose, u8);
+/// Identifies a fetcher, and with it a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FetcherKey {
+    pub leader: BrokerId,
+    /// The partitions are confirmed only after a flush.
+    pub is_durable: bool,
+    /// The number among `num.replica.fetchers`.
+    pub number: u8,
+}
 
 /// A partition of a topic.
 pub type PartitionId = (TopicId, i32);
 
-/// The fields of requests that are the same for all partitions.
+/// The settings of a stream that are the same for all partitions.
 #[derive(Clone, Copy, Debug)]
 pub struct FetchOptions {
-    /// The id and the epoch of this broker.
-    pub replica_id: BrokerId,
+    /// The epoch of this broker.
     pub replica_epoch: i64,
     pub max_wait: Duration,
-    pub min_bytes: i32,
     /// `replica.fetch.response.max.bytes`
     pub max_bytes: i32,
     /// `replica.fetch.max.bytes`
@@ -67,7 +63,7 @@ pub struct FetchOptions {
     pub max_pause: Duration,
 }
 
-/// What to do with a part of an answer.
+/// What to do with a part that the leader has sent.
 #[derive(Clone, Debug)]
 pub struct Work {
     pub partition: PartitionId,
@@ -136,8 +132,6 @@ pub struct Fetcher {
     followed: HashMap<PartitionId, Box<Followed>>,
     /// Partitions that may have to be named to the leader.
     changed: BTreeSet<PartitionId>,
-    /// Partitions of the session that are no longer followed.
-    forgotten: BTreeSet<PartitionId>,
     /// Partitions with unfinished [`Work`].
     busy: BTreeSet<PartitionId>,
     /// Partitions that pause, by the end of the pause.
@@ -146,10 +140,7 @@ pub struct Fetcher {
     /// Throttled partitions that wait for a turn.
     lines: Lines<PartitionId>,
     stream: Stream,
-    session: Session,
-    sent: u64,
-    answered: u64,
-    /// Failures of connections or whole requests in a row.
+    /// Failures of connections in a row.
     failures: u32,
     failing_since: Option<Mono>,
     retry_at: Option<Mono>,
@@ -162,17 +153,11 @@ impl Default for Fetcher {
         Self {
             followed: HashMap::default(),
             changed: BTreeSet::new(),
-            forgotten: BTreeSet::new(),
             busy: BTreeSet::new(),
             pauses: BTreeSet::new(),
             troubles: BTreeMap::new(),
             lines: Lines::default(),
             stream: Stream::default(),
-            session: Session::Closed {
-                previous: INVALID_SESSION_ID,
-            },
-            sent: 0,
-            answered: 0,
             failures: 0,
             failing_since: None,
             retry_at: None,
@@ -188,7 +173,6 @@ struct Followed {
     state: State,
     /// The position that the leader knows.
     named: Option<Named>,
-    in_session: bool,
     /// Its number in the stream.
     number: Option<Number>,
     failures: u32,
@@ -208,7 +192,7 @@ struct Followed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Fetching,
-    /// Its part of an answer is being applied.
+    /// Its [`Work`] is being applied.
     Busy,
     /// Retries after a failure.
     Pausing(Mono),
@@ -218,15 +202,13 @@ enum State {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Named {
-    /// Without [`FetchPosition::read_to`], which alone is not worth a request.
+    /// Without [`FetchPosition::read_to`], which alone is not worth a message.
     position: FetchPosition,
     max_bytes: i32,
-    /// The number of the request; 0 in a stream.
-    request: u64,
 }
 
 impl Named {
-    fn new(at: FetchPosition, max_bytes: i32, request: u64) -> Self {
+    fn new(at: FetchPosition, max_bytes: i32) -> Self {
         let position = FetchPosition {
             read_to: None,
             ..at
@@ -234,24 +216,8 @@ impl Named {
         Self {
             position,
             max_bytes,
-            request,
         }
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Session {
-    /// The next request names all partitions, and closes the previous session.
-    Closed { previous: i32 },
-    /// The request that names all partitions has no answer yet.
-    Opening,
-    Open {
-        id: i32,
-        /// Epoch of the next request.
-        epoch: i32,
-    },
-    /// The leader has no room for another session, so every request names all partitions.
-    Refused,
 }
 
 impl Fetcher {
@@ -264,12 +230,7 @@ impl Fetcher {
         self.followed.len()
     }
 
-    /// Number of requests without an answer.
-    pub fn in_flight(&self) -> u64 {
-        self.sent - self.answered
-    }
-
-    /// Committed records that the partition furthest behind had not copied at its last fetch.
+    /// Committed records that the partition furthest behind had not copied at its last confirmation.
     pub fn max_lag(&self) -> i64 {
         let lag = |followed: &Followed| {
             let copied = followed.named?.position.offset;
@@ -292,7 +253,6 @@ impl Fetcher {
                 leader_epoch,
                 state: State::Fetching,
                 named: None,
-                in_session: self.forgotten.contains(&id),
                 number: None,
                 failures: 0,
                 high_watermark: 0,
@@ -328,7 +288,7 @@ impl Fetcher {
         true
     }
 
-    /// Tells the leader about a log start offset that has changed without an answer of the leader.
+    /// Tells the leader about a log start offset that has changed without a message of the leader.
     pub fn report_start(&mut self, id: PartitionId) {
         if self.followed.contains_key(&id) {
             self.changed.insert(id);
@@ -342,9 +302,6 @@ impl Fetcher {
         };
         if let State::Pausing(until) = followed.state {
             self.pauses.remove(&(until, id));
-        }
-        if followed.in_session {
-            self.forgotten.insert(id);
         }
         self.stream.end(&mut followed.number);
         self.changed.remove(&id);

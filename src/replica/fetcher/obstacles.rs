@@ -12,7 +12,7 @@ use klamm_base::time::Mono;
 use klamm_storage::{AppendError, LogError};
 
 /// A retry that has not failed within this time after its pause has succeeded. An idle partition
-/// may get no answer that says so.
+/// may get no message that says so.
 const RETRY_FAILS_WITHIN: Duration = Duration::from_secs(5);
 
 /// A partition that has made no progress for some time.
@@ -20,7 +20,7 @@ const RETRY_FAILS_WITHIN: Duration = Duration::from_secs(5);
 pub struct Hindered {
     pub partition: PartitionId,
     pub name: TopicPartition,
-    /// The offset of its last fetch.
+    /// The offset that it has confirmed last.
     pub offset: Offset,
     pub obstacle: Obstacle,
     pub reason: String,

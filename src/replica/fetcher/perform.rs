@@ -1,4 +1,4 @@
-//! Applies the parts of a leader's answer to the partitions. Blocks on the disk.
+//! Applies the parts that a leader has sent to the partitions. Blocks on the disk.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -19,11 +19,11 @@ pub struct Performed {
     pub result: Result<(), FollowError>,
 }
 
-/// Records that must be durable before the next fetch, which tells the leader that this replica has
+/// Records that must be durable before the next confirmation, which tells the leader that this replica has
 /// them: acknowledgements wait for the disk, or the replica may join the ISR.
 #[derive(Default)]
 pub struct Unflushed {
-    /// `None` without such records, so that other answers allocate nothing.
+    /// `None` without such records, so that other work allocates nothing.
     signal: Option<Arc<Signal>>,
     watches: Vec<OffsetWatch>,
 }

@@ -20,7 +20,6 @@ use crate::partition::FetchPosition;
 use klamm_base::hash::RandomState;
 use klamm_base::ids::LeaderEpoch;
 use klamm_base::time::Mono;
-use klamm_protocol::peer::Purpose;
 use klamm_protocol::replication::{Content, Number, Open, Part, Position, ToFollower, ToLeader};
 
 /// A partition leaves the stream after a write or flush has taken between this and twice this time.
@@ -79,11 +78,7 @@ impl Fetcher {
     }
 
     /// Begins a stream on a new connection. Returns its first message.
-    pub fn open_stream(
-        &mut self,
-        options: &FetchOptions,
-        (_, purpose, fetcher): FetcherKey,
-    ) -> Open {
+    pub fn open_stream(&mut self, options: &FetchOptions, key: FetcherKey) -> Open {
         self.stream = Stream::default();
         for followed in self.followed.values_mut() {
             (followed.named, followed.number) = (None, None);
@@ -91,9 +86,9 @@ impl Fetcher {
         self.changed = self.followed.keys().copied().collect();
         Open {
             broker_epoch: options.replica_epoch,
-            is_durable: purpose == Purpose::DurableFetch,
+            is_durable: key.is_durable,
             window: options.max_bytes,
-            fetcher,
+            fetcher: key.number,
             heartbeat_ms: i32::try_from(options.max_wait.as_millis()).unwrap_or(i32::MAX),
         }
     }
@@ -205,7 +200,7 @@ impl Fetcher {
             is_joining: at.is_joining,
             is_throttled: self.lines.throttles().limit_of(followed.marks).is_some(),
         };
-        let named = Named::new(at, max_bytes, 0);
+        let named = Named::new(at, max_bytes);
         let is_known = followed.named.replace(named) == Some(named);
         followed.offset = at.offset;
         let Some(number) = followed.number else {

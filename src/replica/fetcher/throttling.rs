@@ -12,7 +12,7 @@ use klamm_base::ids::Offset;
 use klamm_base::time::Mono;
 
 impl Fetcher {
-    /// Lets the fetcher share the limits of its node. Call it before the first request.
+    /// Lets the fetcher share the limits of its node. Call it before the stream is opened.
     pub fn throttle_with(&mut self, throttles: Arc<Throttles>) {
         self.lines = Lines::new(throttles);
     }

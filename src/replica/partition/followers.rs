@@ -1,4 +1,4 @@
-//! What a leader knows about its followers: their progress, and the fetches to tell about new records.
+//! What a leader knows about its followers: their progress, and the streams to tell about new records.
 
 use std::sync::Arc;
 
@@ -23,8 +23,7 @@ pub(super) struct Followers {
     subscribers: SmallVec<[Subscriber; 2]>,
 }
 
-/// A follower's stream, or a fetch session that has read this partition to its end or waits for a
-/// throttle.
+/// A follower's stream that has read this partition.
 #[derive(Debug)]
 pub(super) struct Subscriber {
     pub(super) id: BrokerId,
@@ -37,7 +36,8 @@ pub(super) struct Subscriber {
     pub(super) has_readers: bool,
 }
 
-/// Most subscriptions of one follower. It has two sessions; those of lost connections are older.
+/// Most subscriptions of one follower. A partition can be in two streams while it changes between them; those of lost
+/// connections are older.
 const SUBSCRIPTIONS: usize = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +80,7 @@ impl Followers {
             .is_some_and(|it| it.is_due(&self.tracker))
     }
 
-    /// Sets the followers that a throttle may apply to. After a change, their fetches read again.
+    /// Sets the followers that a throttle may apply to. After a change, their streams read again.
     pub(super) fn mark(&mut self, marked: Option<Box<MarkedFollowers>>, signals: &mut Signals) {
         match (&self.marked, &marked) {
             (None, None) => {}
@@ -92,7 +92,7 @@ impl Followers {
         }
     }
 
-    /// Tells the followers' fetches about records and offsets that they have not seen. A session that
+    /// Tells the followers' streams about records and offsets that they have not seen. A stream that
     /// was told about records reads the partition, and then subscribes again.
     pub(super) fn notify(&mut self, log: &Log, signals: &mut Signals) {
         if let Some(marked) = &mut self.marked {
@@ -117,7 +117,7 @@ impl Followers {
         });
     }
 
-    /// Lets the followers' fetches read again, for example because this broker's role has changed.
+    /// Lets the followers' streams read again, for example because this broker's role has changed.
     pub(super) fn wake(&mut self, signals: &mut Signals) {
         for subscriber in self.subscribers.drain(..) {
             signals.extend(subscriber.subscription.add_records(subscriber.place));

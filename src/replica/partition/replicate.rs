@@ -1,6 +1,6 @@
 //! The leader's side of replication: reads of followers, and changes of the in-sync replicas.
 //!
-//! The offset that a follower confirms or fetches proves which records it has. So a read first records
+//! The offset that a follower confirms proves which records it has. So a read first records
 //! this progress, which may move the high watermark, and then reads up to the log end offset. An offset
 //! that diverges proves nothing, and neither do records that were only sent.
 
@@ -26,20 +26,18 @@ use klamm_base::time::Mono;
 use klamm_storage::Log;
 use klamm_storage::leader_epochs::EpochEnd;
 
-/// A follower's fetch of one partition.
+/// A read of one partition for a follower's stream.
 pub struct FollowerFetch<'a> {
     pub from: FollowerIdentity,
-    /// The follower has named this offset with its current request. Earlier ones prove nothing new:
-    /// another session may have read further meanwhile.
+    /// The follower has confirmed the offset of `request` since the last read.
     pub is_progress: bool,
     /// `isolation` has no effect.
     pub request: ReadRequest,
-    /// In a stream: the read begins here, after the records that are on their way. The subscription
-    /// reports the next change in any case.
-    pub sent_to: Option<Offset>,
+    /// The read begins here, after the records that are on their way.
+    pub sent_to: Offset,
     /// The follower's log start offset.
     pub log_start: Offset,
-    /// Where to report what is new after a read that reaches the log end offset.
+    /// Where to report the next change of the partition.
     pub subscription: &'a Arc<Subscription>,
     pub place: Place,
     pub backlog: Backlog,
@@ -69,7 +67,7 @@ pub struct Restriction {
 
 pub struct FollowerRead {
     pub read: PartitionRead,
-    /// There was nothing to read. The subscription reports the next change.
+    /// There was nothing to read.
     pub is_at_end: bool,
     pub log_end: Offset,
     /// The follower may join the ISR, or take over; see [`Partition::request_isr`].
@@ -102,7 +100,7 @@ impl Partition {
         let progress = Progress {
             offset: request.offset,
             log_start: fetch.log_start,
-            sent_to: fetch.sent_to.unwrap_or(request.offset),
+            sent_to: fetch.sent_to,
         };
         let purged_to = state.follower_reads_at(progress.offset, progress.sent_to);
         let (log, followers, offsets) = state.following()?;
@@ -164,16 +162,14 @@ impl Partition {
         let is_at_end = request.offset == log_end;
         let restriction = restriction(followers, fetch, request.offset, log.high_watermark());
         let is_held = restriction.is_some_and(|it| it.is_held);
-        if is_at_end || is_held || fetch.sent_to.is_some() {
-            followers.subscribe(Subscriber {
-                id: from.id,
-                subscription: fetch.subscription.clone(),
-                place: fetch.place,
-                seen: Offsets::of(log),
-                knows_of_offsets: false,
-                has_readers: fetch.has_readers,
-            });
-        }
+        followers.subscribe(Subscriber {
+            id: from.id,
+            subscription: fetch.subscription.clone(),
+            place: fetch.place,
+            seen: Offsets::of(log),
+            knows_of_offsets: false,
+            has_readers: fetch.has_readers,
+        });
         let mut read = self.start_follower_read(log, None);
         // A log that ends where this one starts has not been compared with it, and may have other records.
         if progress.offset > log.log_start_offset()
@@ -214,7 +210,7 @@ impl Partition {
         read
     }
 
-    /// Whether a change of the ISR is due without another fetch; see [`Self::request_isr`].
+    /// Whether a change of the ISR is due without another confirmation; see [`Self::request_isr`].
     pub fn isr_change_is_due(&self) -> bool {
         let mut state = self.state.lock();
         state.offline_hand_over.is_some()

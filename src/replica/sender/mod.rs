@@ -55,12 +55,15 @@ type StreamKey = (BrokerId, bool, u8);
 /// The streams of all followers.
 #[derive(Default)]
 pub struct Senders {
+    /// The limits for what this broker sends.
+    pub throttles: Arc<Throttles>,
     current: DiskMutex<HashMap<StreamKey, Weak<DiskMutex<Sender>>>>,
 }
 
 impl Senders {
     /// Starts a stream, and ends the previous one. It lasts as long as the result.
-    pub fn open(&self, follower: BrokerId, open: &Open, throttles: Arc<Throttles>) -> SharedSender {
+    pub fn open(&self, follower: BrokerId, open: &Open) -> SharedSender {
+        let throttles = self.throttles.clone();
         let sender = Arc::new(DiskMutex::new(Sender::new(follower, open, throttles)));
         let key = (follower, open.is_durable, open.fetcher);
         let previous = self.current.lock().insert(key, Arc::downgrade(&sender));
@@ -151,9 +154,9 @@ pub struct Round {
 
 impl Sender {
     fn new(follower: BrokerId, open: &Open, throttles: Arc<Throttles>) -> Self {
-        let (subscription, signal) = Subscription::of_stream();
+        let subscription = Arc::<Subscription>::default();
         Self {
-            signal,
+            signal: subscription.start_fetch(),
             follower,
             window: open.window.max(1) as u64,
             heartbeat: millis(open.heartbeat_ms).max(OFFSETS_WAIT),

@@ -1,20 +1,27 @@
 //! What a leader has sent of one partition, and what the follower has confirmed.
 
+use std::sync::Arc;
+
 use super::{IN_SYNC, JOINING};
-use crate::fetch_session::{FetchPartition, FetchTopic};
-use crate::pass::read_limit;
+use crate::fetch_subscription::Subscription;
+use crate::isolation::Isolation;
+use crate::isr_tracker::FollowerIdentity;
+use crate::partition::{Backlog, FollowerFetch, ReadRequest};
+use crate::throttle::NO_TURN;
 use klamm_base::ids::{LeaderEpoch, Offset, TopicId};
-use klamm_protocol::replication::Position;
+use klamm_protocol::replication::{Number, Position};
 
 /// The window of a partition, in parts of the maximum size.
 const PARTS_IN_WINDOW: u64 = 4;
+/// Most bytes of exempt records for a follower that waits for its turn, and so names no limit.
+const EXEMPT_BYTES: usize = 1 << 20;
 
 pub(super) struct Slot {
-    /// With the confirmed position.
-    pub wanted: FetchPartition,
-    /// The follower has a throttle for this partition.
-    pub is_throttled: bool,
-    is_joining: bool,
+    pub topic: TopicId,
+    pub partition: i32,
+    leader_epoch: LeaderEpoch,
+    /// What the follower has confirmed last.
+    pub position: Position,
     /// The confirmed position is not recorded yet.
     pub has_progress: bool,
     /// The next part begins here.
@@ -34,23 +41,11 @@ pub(super) struct Slot {
 
 impl Slot {
     pub fn new(topic: TopicId, partition: i32, epoch: LeaderEpoch, position: Position) -> Self {
-        let wanted = FetchPartition {
-            topic: FetchTopic {
-                id: topic,
-                name: None,
-            },
-            partition,
-            current_leader_epoch: epoch,
-            fetch_offset: position.offset,
-            last_fetched_epoch: position.last_epoch,
-            log_start_offset: position.log_start,
-            max_bytes: position.max_bytes,
-            has_readers: position.has_readers,
-        };
         Self {
-            wanted,
-            is_throttled: position.is_throttled,
-            is_joining: position.is_joining,
+            topic,
+            partition,
+            leader_epoch: epoch,
+            position,
             has_progress: true,
             sent_to: position.offset,
             sent_bytes: 0,
@@ -64,13 +59,7 @@ impl Slot {
     }
 
     pub fn confirm(&mut self, position: Position, done_bytes: u64) {
-        self.wanted.fetch_offset = position.offset;
-        self.wanted.last_fetched_epoch = position.last_epoch;
-        self.wanted.log_start_offset = position.log_start;
-        self.wanted.max_bytes = position.max_bytes;
-        self.wanted.has_readers = position.has_readers;
-        self.is_throttled = position.is_throttled;
-        self.is_joining = position.is_joining;
+        self.position = position;
         self.has_progress = true;
         self.done_bytes = done_bytes.min(self.sent_bytes);
         if self.done_bytes == self.sent_bytes {
@@ -82,7 +71,11 @@ impl Slot {
     }
 
     pub fn lane(&self) -> usize {
-        if self.is_joining { JOINING } else { IN_SYNC }
+        if self.position.is_joining {
+            JOINING
+        } else {
+            IN_SYNC
+        }
     }
 
     pub fn unconfirmed_bytes(&self) -> u64 {
@@ -91,7 +84,42 @@ impl Slot {
 
     /// The size of a full part.
     pub fn part_bytes(&self) -> u64 {
-        read_limit(&self.wanted).1 as u64
+        match self.position.max_bytes {
+            NO_TURN => EXEMPT_BYTES as u64,
+            bytes => bytes.max(1) as u64,
+        }
+    }
+
+    /// The read of the next part, with at most `limit` bytes unless its first batch is larger. With 0, it reads no
+    /// records.
+    pub fn next_read<'a>(
+        &self,
+        from: FollowerIdentity,
+        subscription: &'a Arc<Subscription>,
+        number: Number,
+        limit: usize,
+    ) -> FollowerFetch<'a> {
+        FollowerFetch {
+            from,
+            is_progress: self.has_progress,
+            request: ReadRequest {
+                offset: self.position.offset,
+                max_bytes: limit.min(self.part_bytes() as usize),
+                at_least_one_batch: limit > 0,
+                current_leader_epoch: self.leader_epoch,
+                last_fetched_epoch: self.position.last_epoch,
+                isolation: Isolation::ReadUncommitted,
+            },
+            sent_to: self.sent_to,
+            log_start: self.position.log_start,
+            subscription,
+            place: number,
+            backlog: match self.position.max_bytes {
+                NO_TURN => Backlog::Hold,
+                _ => Backlog::Check,
+            },
+            has_readers: self.position.has_readers,
+        }
     }
 
     pub fn may_send(&self) -> bool {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use super::pace::PartEnd;
 use super::{JOINING, Round, Sender, recount};
-use crate::fetch::{PartitionFetch, failed, find, may_lack_metadata};
+use crate::fetch::PartitionFetch;
 use crate::isolation::Isolation;
 use crate::isr_tracker::FollowerIdentity;
 use crate::manager::ReplicaManager;
-use crate::partition::{FollowerFetch, FollowerRead, Partition, PartitionRead};
+use crate::partition::{FollowerRead, Partition, PartitionRead};
 use crate::pass::{Bill, Pass, read_throttled};
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
@@ -69,13 +69,21 @@ impl Sender {
         }
         // Parts must leave in order.
         let is_loading = slot.loading.is_some();
-        let partition = find(reading.replicas, &slot.wanted);
+        let topic = reading
+            .replicas
+            .topic_by_id(slot.topic)
+            .ok_or(ErrorCode::UnknownTopicId);
+        let partition = topic.and_then(|it| it.partition_or_error(slot.partition));
         if partition.as_ref().is_ok_and(|it| it.is_stuck()) {
             // Its disk must not stop the other partitions. It is tried again with the next offsets.
             self.lines.leave(number);
             return self.add_moved(number);
         }
-        match partition.and_then(|it| self.read_slot(it, number, limit, reading)) {
+        match partition
+            .as_ref()
+            .map_err(|code| *code)
+            .and_then(|it| self.read_slot(it, number, limit, reading))
+        {
             _ if is_loading => {}
             Ok((read, pass)) => self.handle(number, visit, read, pass, reading),
             Err(code) if may_lack_metadata(code) && visit != Visit::Offsets => {
@@ -83,15 +91,9 @@ impl Sender {
                 self.add_moved(number);
             }
             Err(code) => {
-                let slot = &self.slots[&number];
-                let read = Read {
-                    number,
-                    offset: slot.sent_to,
-                    log_end: slot.sent_to,
-                    fetched: failed(reading.replicas, &slot.wanted, code),
-                    bill: None,
-                };
-                self.send(read, &mut reading.round.messages);
+                let offset = self.slots[&number].sent_to;
+                let content = failure(partition.ok(), code);
+                self.send_part(number, offset, content, &mut reading.round.messages);
             }
         }
     }
@@ -99,27 +101,21 @@ impl Sender {
     /// With a `limit` of 0, it reads no records.
     fn read_slot(
         &mut self,
-        partition: Arc<Partition>,
+        partition: &Arc<Partition>,
         number: Number,
         limit: usize,
         reading: &mut Reading<'_>,
     ) -> Result<(FollowerRead, Option<Pass>), ErrorCode> {
         let slot = self.slots.get_mut(&number).expect("it is being visited");
-
-        let mut fetch = FollowerFetch::of(&slot.wanted, reading.from, &self.subscription, number);
-        fetch.is_progress = slot.has_progress;
-        fetch.sent_to = Some(slot.sent_to);
+        let fetch = slot.next_read(reading.from, &self.subscription, number, limit);
         let (read, pass) = if limit > 0 {
-            fetch.request.max_bytes = fetch.request.max_bytes.min(limit);
-            read_throttled(&partition, fetch, &mut self.lines, true, reading.now)?
+            read_throttled(partition, fetch, &mut self.lines, reading.now)?
         } else {
-            fetch.request.max_bytes = 0;
-            fetch.request.at_least_one_batch = false;
             (partition.read_for_follower(&fetch)?, None)
         };
         slot.has_progress = false;
         if read.isr_change_is_due {
-            reading.round.joinable.push(Arc::clone(&partition));
+            reading.round.joinable.push(Arc::clone(partition));
         }
         Ok((read, pass))
     }
@@ -136,7 +132,7 @@ impl Sender {
         let slot = self.slots.get_mut(&number).expect("it is being visited");
         let FollowerRead { read, log_end, .. } = found;
         let has_offsets = slot.known != Some((read.log_start_offset, read.high_watermark));
-        let are_offsets_urgent = visit == Visit::Offsets || slot.wanted.has_readers;
+        let are_offsets_urgent = visit == Visit::Offsets || slot.position.has_readers;
         if read.len > 0 || read.diverging.is_some() || (has_offsets && are_offsets_urgent) {
             let throttled = pass.zip(found.restriction).filter(|_| read.len > 0);
             let reserved = read.len;
@@ -166,15 +162,6 @@ impl Sender {
         let Read { number, offset, .. } = read;
         let content = match read.fetched {
             PartitionFetch::Failed(code) => Content::Failed(code.code()),
-            PartitionFetch::OutOfRange {
-                log_start_offset,
-                high_watermark,
-                producers,
-            } => Content::OutOfRange {
-                log_start: log_start_offset,
-                high_watermark,
-                producers: producers.into(),
-            },
             PartitionFetch::Read(found) => match found.diverging {
                 Some(end) => Content::Diverging {
                     epoch: end.epoch,
@@ -183,6 +170,17 @@ impl Sender {
                 None => self.records(number, *found, read.bill, read.log_end),
             },
         };
+        self.send_part(number, offset, content, messages);
+    }
+
+    /// Anything but records ends the number.
+    fn send_part(
+        &mut self,
+        number: Number,
+        offset: Offset,
+        content: Content,
+        messages: &mut Vec<ToFollower>,
+    ) {
         if !matches!(content, Content::Records { .. }) {
             self.remove(number);
         }
@@ -221,7 +219,7 @@ impl Sender {
             read.len = length;
         }
         if let Some(bill) = bill.filter(|_| read.len > 0) {
-            slot.awaits_confirmation |= bill.is_limited(slot.is_throttled);
+            slot.awaits_confirmation |= bill.is_limited(slot.position.is_throttled);
             bill.settle(&mut read, self.follower, offset, self.lines.throttles());
         }
         slot.known = Some((read.log_start_offset, read.high_watermark));
@@ -246,4 +244,29 @@ impl Sender {
             is_exempt: read.is_exempt,
         }
     }
+}
+
+/// The part for a failed read. If the offset is out of range, it tells the follower where to start again.
+fn failure(partition: Option<Arc<Partition>>, code: ErrorCode) -> Content {
+    if code != ErrorCode::OffsetOutOfRange {
+        return Content::Failed(code.code());
+    }
+    let restart = partition.and_then(|partition| {
+        partition.with_log(|log| Content::OutOfRange {
+            log_start: log.copy_start(),
+            high_watermark: log.high_watermark(),
+            producers: log.released_producers(log.copy_start()).into(),
+        })
+    });
+    restart.unwrap_or(Content::Failed(code.code()))
+}
+
+/// Whether a follower may know newer metadata. Usually this broker gets it within moments.
+fn may_lack_metadata(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::UnknownLeaderEpoch
+            | ErrorCode::UnknownTopicId
+            | ErrorCode::UnknownTopicOrPartition
+    )
 }

@@ -1,4 +1,4 @@
-//! The partitions of one fetch session that wait for a turn, in one line for each limit.
+//! The partitions of one stream that wait for a turn, in one line for each limit.
 //!
 //! Invariants: a partition is in at most one line. A line requests one turn at a time, so the cost of
 //! waiting does not depend on its length.
@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::{Limit, Throttles, Turn};
 use klamm_base::time::Mono;
 
-/// Longest time without a look at the rates: they can change, and other sessions return bytes.
+/// Longest time without a look at the rates: they can change, and other streams return bytes.
 const LONGEST_WAIT: Duration = Duration::from_millis(100);
 /// Timers are not finer than this.
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);

@@ -1,13 +1,13 @@
 //! Limits the rate at which replicas that are not in sync are copied (decision 0034). Pure.
 //!
 //! A node has one [`Throttles`] for what it sends as a leader, and one for what it receives as a
-//! follower. Each fetch session queues its throttled partitions in [`Lines`]. The first partition of a
+//! follower. Each end of a stream queues its throttled partitions in [`Lines`]. The first partition of a
 //! line gets the next [`Turn`], which permits one read.
 //!
 //! Invariants:
-//! - a throttled partition stays in its session and reports its progress. Only its records wait
+//! - a throttled partition stays in its stream and reports its progress. Only its records wait
 //! - a read is charged with its real size afterwards, so a large batch delays the next turns
-//! - turns are due in the order in which they were requested, so all sessions get their share
+//! - turns are due in the order in which they were requested, so all streams get their share
 
 mod lines;
 mod pacer;
@@ -24,7 +24,7 @@ pub use self::pacer::Turn;
 use klamm_base::metrics::replication::ThrottleGauges;
 use klamm_base::time::Mono;
 
-/// The maximum bytes of a partition in the fetch of a follower that waits for its turn. The leader then
+/// The maximum bytes of a partition in the confirmation of a follower that waits for its turn. The leader then
 /// sends only records that no throttle applies to.
 pub const NO_TURN: i32 = -1;
 

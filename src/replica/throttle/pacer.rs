@@ -1,4 +1,4 @@
-//! One rate, shared by all fetch sessions of a node.
+//! One rate, shared by all streams of a node.
 //!
 //! Two counters grow: `earned` with time, and `reserved` with each requested turn. A turn is due when
 //! `earned` reaches the value that `reserved` had before it. Corrections apply to `earned`, so they
@@ -16,7 +16,7 @@ const TURN_TIME: Duration = Duration::from_millis(50);
 const TURN_BYTES: f64 = (1 << 20) as f64;
 /// Unused rate is kept for this long, to make up for late timers and round trips.
 const BURST_TIME: Duration = Duration::from_millis(200);
-/// Most turns that one session uses at the same time.
+/// Most turns that one stream uses at the same time.
 const MOST_TURNS: usize = 8;
 /// Least time that the rate in the metrics covers.
 const RATE_WINDOW: Duration = Duration::from_secs(10);
@@ -74,7 +74,7 @@ impl Pacer {
         self.0.lock().rate.is_some()
     }
 
-    /// How many turns one session may use at the same time. Each can be exceeded by a batch, so there
+    /// How many turns one stream may use at the same time. Each can be exceeded by a batch, so there
     /// are several only if one does not suffice for the rate.
     pub(super) fn most_turns(&self) -> usize {
         let turns = self.0.lock().bytes_in(BURST_TIME) / TURN_BYTES;

@@ -1,70 +1,42 @@
 //! A leader and a follower with real logs, in simulated time. Both sides act only on the signals and
 //! deadlines that their tasks wait for.
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use smallvec::smallvec;
 
 use super::*;
-use crate::fetch::PartitionFetch;
-use crate::fetch_follower::{FetchWait, FollowerResponse, FollowerSessions, SessionFetch};
-use crate::fetch_session::{FetchPartition, FetchTopic, SessionRequest};
-use crate::fetcher::{FetchOptions, Fetchers, SharedFetcher, perform};
-use crate::isolation::Isolation;
-use crate::sender::tests::link::Link;
+use crate::fetcher::{FetchOptions, Fetchers};
+use crate::sender::tests::link::{FETCHER, Link};
 use crate::testing::{
-    BROKER_EPOCH, NOW, OWN, Replicas, TOPIC, append, append_value, flushed_position, follower,
-    registration, replica_manager,
+    BROKER_EPOCH, OWN, Replicas, append, append_value, registration, replica_manager,
 };
 use klamm_base::config::throttled_replicas::ThrottledReplicas;
 use klamm_base::config::topic::{Flush, TopicConfig};
-use klamm_protocol::peer::Purpose;
-use klamm_protocol::repair::UNTHROTTLED;
 
 const RATE: i64 = 10_000;
 const UNLIMITED: i64 = i64::MAX;
 const OPTIONS: FetchOptions = FetchOptions {
-    replica_id: 2,
     replica_epoch: BROKER_EPOCH,
     max_wait: Duration::from_millis(500),
-    min_bytes: 1,
     max_bytes: 200_000,
     partition_max_bytes: 50_000,
     max_pause: Duration::from_secs(1),
 };
 
-struct Waiting {
-    fetch: SessionFetch,
-    start: Mono,
-    wait: FetchWait,
-    next_turn: Option<Mono>,
-}
-
 /// Partition 0 is in sync. The follower lacks all records of the others.
 struct Pair {
     leader: Replicas,
     follower: Replicas,
-    sessions: FollowerSessions,
     incoming: Arc<Throttles>,
     fetchers: Fetchers,
-    fetcher: Arc<SharedFetcher>,
-    /// Without it, the follower fetches.
-    stream: Option<Link>,
-    waiting: VecDeque<Waiting>,
-    has_news: bool,
+    link: Link,
     now: Mono,
-    /// Times that one of the two sides was woken.
-    wake_ups: usize,
-    /// Bytes of records of the throttled partitions in all responses.
-    sent: usize,
 }
 
 impl Pair {
     /// `count` partitions share a backlog of 400,000 bytes. A reassignment moves the first of them.
-    fn new(count: usize, batch: usize, is_reassignment: bool, streams: bool) -> Self {
+    fn new(count: usize, batch: usize, is_reassignment: bool) -> Self {
         let mut partitions = vec![registration(OWN, &[1]); count + 1];
         partitions[0] = registration(OWN, &[1, 2]);
         // The high watermark must not wait for the threads that flush.
@@ -79,23 +51,15 @@ impl Pair {
         });
         let (mut fetchers, incoming) = (Fetchers::default(), Arc::<Throttles>::default());
         fetchers.follow(2, &follower.topic(), &follower.config);
-        let fetcher = fetchers.get((OWN, Purpose::Fetch, 0)).unwrap().clone();
+        let fetcher = fetchers.get(FETCHER).unwrap().clone();
         fetcher.lock().throttle_with(incoming.clone());
-        let sessions = FollowerSessions::default();
-        let open = || Link::open(fetcher.clone(), OPTIONS, sessions.throttles.clone());
         let mut pair = Self {
-            stream: streams.then(open),
+            link: Link::open(fetcher, OPTIONS),
             leader,
             follower,
-            sessions,
             incoming,
             fetchers,
-            fetcher,
-            waiting: VecDeque::new(),
-            has_news: true,
             now: Mono::ZERO,
-            wake_ups: 0,
-            sent: 0,
         };
         pair.list(false);
         for number in (1..=count).cycle().take(400_000 / batch) {
@@ -124,76 +88,28 @@ impl Pair {
             replicas.apply();
         }
         let (topic, config) = (self.follower.topic(), &self.follower.config);
-        self.has_news |= !self.fetchers.follow(2, &topic, config).is_empty();
+        self.link.has_news |= !self.fetchers.follow(2, &topic, config).is_empty();
     }
 
     fn set_rates(&self, leader: i64, follower: i64) {
-        self.sessions.throttles.set_rates(leader, None, self.now);
+        self.link
+            .senders
+            .throttles
+            .set_rates(leader, None, self.now);
         self.incoming.set_rates(follower, None, self.now);
     }
 
     fn run(&mut self, millis: u64) {
         for _ in 0..millis {
             self.now = self.now + Duration::from_millis(1);
-            if let Some(stream) = &mut self.stream {
-                stream.has_news |= std::mem::take(&mut self.has_news);
-                stream.lead(&self.leader, self.now);
-                stream.follow(&self.follower, self.now);
-                (self.wake_ups, self.sent) = (stream.wake_ups, stream.sent[1..].iter().sum());
-            } else {
-                self.fetch();
-                self.respond();
-            }
+            self.link.lead(&self.leader.manager, self.now);
+            self.link.follow(&self.follower.manager, self.now);
         }
     }
 
-    fn fetch(&mut self) {
-        let mut fetcher = self.fetcher.lock();
-        let is_due = fetcher.next_deadline().is_some_and(|at| at <= self.now);
-        if !(std::mem::take(&mut self.has_news) || is_due) {
-            return;
-        }
-        self.wake_ups += 1;
-        let position =
-            |id: &(_, i32), epoch| flushed_position(&self.follower.partition(id.1), epoch);
-        while let Some(request) = fetcher.next_request(&OPTIONS, self.now, position) {
-            let session = session_request(&request);
-            let fetch = self.sessions.start_fetch(2, Purpose::Fetch, session, || 9);
-            self.waiting.push_back(Waiting {
-                fetch: fetch.unwrap(),
-                start: self.now,
-                wait: FetchWait::new(Duration::from_millis(request.max_wait_ms as u64)),
-                next_turn: Some(self.now),
-            });
-        }
-    }
-
-    fn respond(&mut self) {
-        while let Some(first) = self.waiting.front_mut() {
-            let is_late = first.start + first.wait.until() <= self.now;
-            let is_due = first.next_turn.is_some_and(|at| at <= self.now);
-            if !(first.fetch.signal.take() || is_late || is_due) {
-                return;
-            }
-            self.wake_ups += 1;
-            let (replicas, bytes) = (&self.leader.manager, OPTIONS.max_bytes as usize);
-            let mut read = (first.fetch).read(replicas, follower(2), bytes, is_late, self.now);
-            first.next_turn = read.next_turn.map(|wait| self.now + wait);
-            if !first.wait.is_over(&read, is_late) {
-                return;
-            }
-            let fetched = std::mem::take(&mut read.partitions).into_iter();
-            let loaded = fetched.map(|(wanted, it)| (wanted, it.load(Isolation::ReadUncommitted)));
-            read.partitions = loaded.collect();
-            first.fetch.settle(2, &mut read);
-            self.waiting.pop_front();
-            let throttled = read.partitions.iter().filter(|(it, _)| it.partition > 0);
-            self.sent += throttled.map(|(_, it)| it.len()).sum::<usize>();
-            let mut fetcher = self.fetcher.lock();
-            let work = fetcher.answered(response(read), self.now);
-            fetcher.performed(perform(&self.follower.manager, work, NOW).0, self.now);
-            self.has_news = true;
-        }
+    /// Bytes of records of the throttled partitions that the leader has sent.
+    fn sent(&self) -> usize {
+        self.link.sent[1..].iter().sum()
     }
 
     /// Bytes that the follower has of each throttled partition.
@@ -209,51 +125,6 @@ impl Pair {
     }
 }
 
-fn session_request(request: &FetchRequest) -> SessionRequest {
-    let topic = FetchTopic {
-        id: TOPIC,
-        name: None,
-    };
-    let named = request.topics.iter().flat_map(|it| &it.partitions);
-    let named = named.map(|it| FetchPartition {
-        max_bytes: it.partition_max_bytes,
-        fetch_offset: it.fetch_offset,
-        partition: it.partition,
-        topic: topic.clone(),
-        current_leader_epoch: 0,
-        last_fetched_epoch: -1,
-        log_start_offset: 0,
-        has_readers: false,
-    });
-    SessionRequest {
-        partitions: named.collect(),
-        session_id: request.session_id,
-        epoch: request.session_epoch,
-        uses_topic_ids: true,
-        forgotten: Vec::new(),
-    }
-}
-
-fn response(read: FollowerResponse) -> FetchResponse {
-    let parts = read.partitions.into_iter().map(|(wanted, fetched)| {
-        let PartitionFetch::Read(read) = fetched else {
-            panic!("partition {} has an error", wanted.partition)
-        };
-        let tags = read.is_exempt.then(|| (UNTHROTTLED, Default::default()));
-        PartitionData::default()
-            .with_partition_index(wanted.partition)
-            .with_high_watermark(read.high_watermark)
-            .with_log_start_offset(read.log_start_offset)
-            .with_records(Some(read.records))
-            .with_unknown_tagged_fields(tags.into_iter().collect())
-    });
-    let topic = FetchableTopicResponse::default().with_topic_id(TOPIC);
-    let topics = vec![topic.with_partitions(parts.collect())];
-    FetchResponse::default()
-        .with_session_id(9)
-        .with_responses(topics)
-}
-
 fn assert_near(found: u64, expected: i64, what: &str) {
     let off = found.abs_diff(expected as u64);
     assert!(off <= expected as u64 / 10, "{what}: {found} of {expected}");
@@ -261,122 +132,123 @@ fn assert_near(found: u64, expected: i64, what: &str) {
 
 #[test]
 fn rate_holds_for_any_batch_and_all_partitions_progress() {
-    for streams in [false, true] {
-        // A turn has 500 bytes, and the largest batch takes one and a half seconds.
-        for (count, batch) in [(1, 300), (3, 15_000), (60, 2000)] {
-            for rates in [(RATE, UNLIMITED), (UNLIMITED, RATE), (RATE, RATE)] {
-                let what = format!("{count} partitions, batches of {batch}, rates {rates:?}");
-                let mut pair = Pair::new(count, batch, false, streams);
-                pair.set_rates(rates.0, rates.1);
-                pair.run(20_000);
-                let copied = pair.copied();
-                assert_near(copied.iter().sum(), 20 * RATE, &what);
-                assert_near(pair.sent as u64, 20 * RATE, &what);
-                let (least, most) = (copied.iter().min().unwrap(), copied.iter().max().unwrap());
-                assert!(most - least <= batch as u64 + 100, "{what}: {copied:?}");
-                let most_wake_ups = 20 * 50 + 15 * pair.sent / batch;
-                assert!(pair.wake_ups < most_wake_ups, "{what}: {}", pair.wake_ups);
-            }
+    // A turn has 500 bytes, and the largest batch takes one and a half seconds.
+    for (count, batch) in [(1, 300), (3, 15_000), (60, 2000)] {
+        for rates in [(RATE, UNLIMITED), (UNLIMITED, RATE), (RATE, RATE)] {
+            let what = format!("{count} partitions, batches of {batch}, rates {rates:?}");
+            let mut pair = Pair::new(count, batch, false);
+            pair.set_rates(rates.0, rates.1);
+            pair.run(20_000);
+            let copied = pair.copied();
+            assert_near(copied.iter().sum(), 20 * RATE, &what);
+            assert_near(pair.sent() as u64, 20 * RATE, &what);
+            let (least, most) = (copied.iter().min().unwrap(), copied.iter().max().unwrap());
+            assert!(most - least <= batch as u64 + 100, "{what}: {copied:?}");
+            let most_wake_ups = 20 * 50 + 15 * pair.sent() / batch;
+            assert!(
+                pair.link.wake_ups < most_wake_ups,
+                "{what}: {}",
+                pair.link.wake_ups
+            );
         }
     }
 }
 
 #[test]
 fn throttle_does_not_delay_in_sync_partitions_and_progresses_beside_them() {
-    for streams in [false, true] {
-        for rates in [(RATE, UNLIMITED), (UNLIMITED, RATE)] {
-            let mut pair = Pair::new(2, 2000, false, streams);
-            pair.set_rates(rates.0, rates.1);
-            for _ in 0..2000 {
-                append(&pair.leader.partition(0));
-                pair.run(2);
-                assert_eq!(pair.lag(0), 0, "{rates:?}");
-            }
-            assert_near(pair.copied().iter().sum(), 4 * RATE, "beside busy traffic");
+    for rates in [(RATE, UNLIMITED), (UNLIMITED, RATE)] {
+        let mut pair = Pair::new(2, 2000, false);
+        pair.set_rates(rates.0, rates.1);
+        for _ in 0..2000 {
+            append(&pair.leader.partition(0));
+            pair.run(2);
+            assert_eq!(pair.lag(0), 0, "{rates:?}");
         }
+        assert_near(pair.copied().iter().sum(), 4 * RATE, "beside busy traffic");
     }
 }
 
 #[test]
 fn changes_of_rates_and_lists_apply_at_once() {
-    for streams in [false, true] {
-        let changes: [fn(&mut Pair); 3] = [
-            |pair| pair.set_rates(UNLIMITED, UNLIMITED),
-            |pair| pair.set_rates(100_000_000, 100_000_000),
-            |pair| pair.list(false),
-        ];
-        for change in changes {
-            for (rates, batches) in [((0, UNLIMITED), 0), ((UNLIMITED, 0), 0), ((1, 1), 1)] {
-                let mut pair = Pair::new(4, 20_000, false, streams);
-                pair.set_rates(rates.0, rates.1);
-                pair.run(2000);
-                assert_eq!(pair.sent / 20_000, batches, "{rates:?}");
-                assert!(pair.wake_ups < 150, "{rates:?}: {}", pair.wake_ups);
-                change(&mut pair);
-                pair.run(250);
-                assert_eq!([1, 2, 3, 4].map(|it| pair.lag(it)), [0; 4], "{rates:?}");
-            }
+    let changes: [fn(&mut Pair); 3] = [
+        |pair| pair.set_rates(UNLIMITED, UNLIMITED),
+        |pair| pair.set_rates(100_000_000, 100_000_000),
+        |pair| pair.list(false),
+    ];
+    for change in changes {
+        for (rates, batches) in [((0, UNLIMITED), 0), ((UNLIMITED, 0), 0), ((1, 1), 1)] {
+            let mut pair = Pair::new(4, 20_000, false);
+            pair.set_rates(rates.0, rates.1);
+            pair.run(2000);
+            assert_eq!(pair.sent() / 20_000, batches, "{rates:?}");
+            assert!(
+                pair.link.wake_ups < 150,
+                "{rates:?}: {}",
+                pair.link.wake_ups
+            );
+            change(&mut pair);
+            pair.run(250);
+            assert_eq!([1, 2, 3, 4].map(|it| pair.lag(it)), [0; 4], "{rates:?}");
         }
     }
 }
 
 #[test]
 fn reassignment_gains_its_rate_on_faster_producers() {
-    for streams in [false, true] {
-        for rates in [
-            (Some(RATE), None),
-            (None, Some(RATE)),
-            (Some(RATE), Some(RATE)),
-        ] {
-            let mut pair = Pair::new(1, 1000, true, streams);
-            (pair.sessions.throttles).set_rates(UNLIMITED, rates.0, pair.now);
-            pair.incoming.set_rates(UNLIMITED, rates.1, pair.now);
-            let mut lags = Vec::new();
-            for _ in 0..2 {
-                // Ten times the rate.
-                for _ in 0..400 {
-                    append_value(&pair.leader.partition(1), &[0; 1000]);
-                    pair.run(10);
-                }
-                lags.push(pair.lag(1));
+    for rates in [
+        (Some(RATE), None),
+        (None, Some(RATE)),
+        (Some(RATE), Some(RATE)),
+    ] {
+        let mut pair = Pair::new(1, 1000, true);
+        pair.link
+            .senders
+            .throttles
+            .set_rates(UNLIMITED, rates.0, pair.now);
+        pair.incoming.set_rates(UNLIMITED, rates.1, pair.now);
+        let mut lags = Vec::new();
+        for _ in 0..2 {
+            // Ten times the rate.
+            for _ in 0..400 {
+                append_value(&pair.leader.partition(1), &[0; 1000]);
+                pair.run(10);
             }
-            assert_near(lags[0] - lags[1], 4 * RATE, &format!("{rates:?}"));
-            let reassigned = pair.incoming.gauges(pair.now).reassigned_bytes;
-            assert_eq!(reassigned, pair.copied()[0]);
+            lags.push(pair.lag(1));
         }
+        assert_near(lags[0] - lags[1], 4 * RATE, &format!("{rates:?}"));
+        let reassigned = pair.incoming.gauges(pair.now).reassigned_bytes;
+        assert_eq!(reassigned, pair.copied()[0]);
     }
 }
 
 #[test]
 fn follower_that_the_high_watermark_waits_for_is_not_throttled() {
-    for streams in [false, true] {
-        let mut pair = Pair::new(1, 100_000, false, streams);
-        pair.run(100);
-        // The follower has caught up, and is not in the ISR yet.
-        pair.set_rates(0, 0);
-        for _ in 0..5 {
-            let partition = pair.leader.partition(1);
-            let end = append(&partition);
-            pair.run(3);
-            assert_eq!(partition.readable(), Some(0..end));
-        }
+    let mut pair = Pair::new(1, 100_000, false);
+    pair.run(100);
+    // The follower has caught up, and is not in the ISR yet.
+    pair.set_rates(0, 0);
+    for _ in 0..5 {
+        let partition = pair.leader.partition(1);
+        let end = append(&partition);
+        pair.run(3);
+        assert_eq!(partition.readable(), Some(0..end));
     }
 }
 
 #[test]
-fn sessions_share_a_rate_evenly() {
+fn streams_share_a_rate_evenly() {
     let throttles = Arc::<Throttles>::default();
     throttles.set_rates(RATE, None, Mono::ZERO);
-    let mut sessions = [0; 5].map(|bytes| (Lines::new(throttles.clone()), bytes));
+    let mut streams = [0; 5].map(|bytes| (Lines::new(throttles.clone()), bytes));
     for now in (0..20_000).step_by(5).map(Mono::from_millis) {
-        for (lines, bytes) in &mut sessions {
+        for (lines, bytes) in &mut streams {
             if let Some(_turn) = lines.take_turn(Limit::Listed, 0, now) {
                 throttles.count(Marks::default(), Some(Limit::Listed), 1500);
                 *bytes += 1500;
             }
         }
     }
-    for (_, bytes) in sessions {
+    for (_, bytes) in streams {
         assert_near(bytes, 4 * RATE, "a fifth");
     }
     let byte_rate = throttles.gauges(Mono::from_millis(20_000)).byte_rate;

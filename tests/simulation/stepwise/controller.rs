@@ -119,7 +119,7 @@ impl ActiveController {
                         controller.report_replicas(draft, now, &request),
                         Response::Report,
                     ),
-                    Request::Fetch(_) | Request::Open(_) | Request::Confirm(_) => {
+                    Request::Open(_) | Request::Confirm(_) => {
                         unreachable!("controllers do not replicate partitions")
                     }
                 };

@@ -6,7 +6,6 @@ use klamm_base::config::Settings;
 use klamm_base::config::replicas::MinIsr;
 use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::random::Random;
-use klamm_base::time::Mono;
 use klamm_controller::testing::settings;
 
 #[derive(Clone, Debug)]
@@ -17,10 +16,8 @@ pub struct Plan {
     /// Eligible leader replicas (KIP-966).
     pub has_elr: bool,
     pub topic: TopicConfig,
-    /// Limit of a follower's fetch, and window of its stream. Small ones hold a single batch.
+    /// The largest part and the window of a follower's stream. Small ones hold a single batch.
     pub fetch_bytes: i32,
-    /// Followers fetch before this time, as in a cluster that is being upgraded.
-    pub streams_from: Mono,
     /// Messages between nodes take 20 ms longer, so that windows are full.
     pub has_slow_links: bool,
     /// The settings of every controller.
@@ -51,11 +48,6 @@ impl Plan {
                 ..TopicConfig::default()
             },
             fetch_bytes: random.pick(&[1, 500, 1 << 20]),
-            streams_from: Mono::from_millis(match seed % 8 {
-                0 => 1 << 30,
-                1 => 2500,
-                _ => 0,
-            }),
             has_slow_links: seed % 3 == 2,
             settings: settings(
                 "broker.session.timeout.ms = 1000\nbroker.heartbeat.interval.ms = 200",

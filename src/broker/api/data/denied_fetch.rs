@@ -100,9 +100,7 @@ mod tests {
             current_leader_epoch: -1,
             fetch_offset: 0,
             last_fetched_epoch: -1,
-            log_start_offset: -1,
             max_bytes: 1,
-            has_readers: false,
         }
     }
 

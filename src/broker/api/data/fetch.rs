@@ -12,7 +12,7 @@
 //! - v16: leader hints (KIP-951)
 //! - v17, v18: fields for followers
 //!
-//! Fetches of followers have their own steps; see [`follower_fetch`].
+//! Followers do not fetch; they receive a stream. A fetch with a replica id is refused.
 //!
 //! Steps:
 //! 1. Resolve the fetch session. Its idle partitions are left out until they have progress.
@@ -32,7 +32,6 @@ use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse};
 use super::denied_fetch::{DeniedFetch, may_read};
 use super::fetch_messages::{session_request, topic_responses};
 use super::fetch_route::FetchRoute;
-use super::follower_fetch;
 use crate::Broker;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
@@ -65,7 +64,8 @@ pub fn handle(cx: &Context, request: FetchRequest) -> Reply<FetchResponse> {
         request.replica_id
     };
     if replica_id.0 >= 0 {
-        return follower_fetch::handle(cx, request);
+        let refused = ErrorCode::ClusterAuthorizationFailed;
+        return Reply::Now(FetchResponse::default().with_error_code(refused.code()));
     }
     let quota = FetchQuota::of(cx, &request);
     let max_bytes = quota.at_most(
@@ -360,7 +360,7 @@ impl Fetch {
 
 fn outcome(fetch: &PartitionFetch) -> PartitionResult {
     match fetch {
-        PartitionFetch::Failed(_) | PartitionFetch::OutOfRange { .. } => PartitionResult {
+        PartitionFetch::Failed(_) => PartitionResult {
             high_watermark: -1,
             log_start_offset: -1,
             has_records: false,

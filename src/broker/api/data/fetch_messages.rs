@@ -1,4 +1,4 @@
-//! Translates Fetch requests and responses, for consumers and followers alike.
+//! Translates Fetch requests and responses.
 
 use std::sync::Arc;
 
@@ -13,7 +13,6 @@ use crate::api::deduplicate::deduplicate;
 use crate::api::session::Context;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicId;
-use klamm_protocol::repair::{PURGED_TO, UNTHROTTLED, tag_offset};
 use klamm_replica::fetch::PartitionFetch;
 use klamm_replica::fetch_session::{FetchPartition, FetchTopic, SessionRequest};
 use klamm_replica::isolation::Isolation;
@@ -46,9 +45,7 @@ pub(super) fn session_request(cx: &Context, request: FetchRequest) -> SessionReq
             current_leader_epoch: p.current_leader_epoch,
             fetch_offset: p.fetch_offset,
             last_fetched_epoch: p.last_fetched_epoch,
-            log_start_offset: p.log_start_offset,
             max_bytes: p.partition_max_bytes,
-            has_readers: p.high_watermark != i64::MAX,
         }));
     }
     if partitions.len() > REPEATS_IGNORED {
@@ -123,18 +120,6 @@ fn partition_data(
                 .with_log_start_offset(-1)
                 .with_records(Some(Bytes::new()));
         }
-        PartitionFetch::OutOfRange {
-            log_start_offset,
-            high_watermark,
-            ..
-        } => {
-            return data
-                .with_error_code(ErrorCode::OffsetOutOfRange.code())
-                .with_high_watermark(*high_watermark)
-                .with_last_stable_offset(-1)
-                .with_log_start_offset(*log_start_offset)
-                .with_records(Some(Bytes::new()));
-        }
         PartitionFetch::Read(read) => read,
     };
     let mut data = data
@@ -142,12 +127,6 @@ fn partition_data(
         .with_last_stable_offset(read.last_stable_offset)
         .with_log_start_offset(read.log_start_offset)
         .with_records(Some(read.records.clone()));
-    if let Some(offset) = read.purged_to {
-        data.unknown_tagged_fields = tag_offset(PURGED_TO, offset);
-    }
-    if read.is_exempt {
-        data.unknown_tagged_fields.insert(UNTHROTTLED, Bytes::new());
-    }
     if let Some(id) = read.preferred_replica {
         data.preferred_read_replica = BrokerId(id);
     }

@@ -6,7 +6,6 @@ pub mod describe_producers;
 pub mod fetch;
 mod fetch_messages;
 mod fetch_route;
-mod follower_fetch;
 pub mod list_offsets;
 pub mod offset_for_leader_epoch;
 pub mod produce;

@@ -8,14 +8,12 @@
 //! of the leader are dropped by the partition. A task without partitions ends. No lock is held across
 //! an await. Records are written from the received frame, without a copy.
 
-mod fetching;
 mod large_frames;
 mod streaming;
 mod task;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -40,8 +38,6 @@ pub struct Following {
     fetchers: DiskMutex<Fetchers>,
     /// A fetcher may need a task.
     changed: Notify,
-    /// Whether leaders accept several streams.
-    has_several: AtomicBool,
     pub(super) throttles: Arc<Throttles>,
 }
 
@@ -53,10 +49,8 @@ impl Following {
             return;
         };
         let disk_of = |number| {
-            let partition = hosted
+            hosted
                 .partition(number)
-                .filter(|_| self.has_several.load(Relaxed));
-            partition
                 .and_then(|it| {
                     broker
                         .replicas
@@ -71,17 +65,9 @@ impl Following {
         });
     }
 
-    /// Applies `num.replica.fetchers` and the feature level. Returns whether to [follow again](Self::follow_all).
-    pub(crate) fn reconfigure(&self, broker: &Broker, image: &MetadataImage) -> bool {
-        // A leader of an earlier release would take a further stream for a replacement.
-        let has_several = image.klamm_version() >= 3;
-        let count = if has_several {
-            fetchers_per_disk(broker)
-        } else {
-            1
-        };
-        self.fetchers.lock().set_per_disk(count)
-            | (self.has_several.swap(has_several, Relaxed) != has_several)
+    /// Applies `num.replica.fetchers`. Returns whether to [follow again](Self::follow_all).
+    pub(crate) fn reconfigure(&self, broker: &Broker) -> bool {
+        self.fetchers.lock().set_per_disk(fetchers_per_disk(broker))
     }
 
     /// Gives each partition to the right fetcher. The caller holds [`Broker::publishing`].
@@ -124,9 +110,9 @@ impl Following {
     /// The partitions whose last attempt failed or has not ended, with their leaders.
     pub fn hindered(&self, now: Mono) -> Vec<(BrokerId, Hindered)> {
         let fetchers = self.fetchers.lock();
-        let all = fetchers.iter().flat_map(|((leader, ..), fetcher)| {
+        let all = fetchers.iter().flat_map(|(key, fetcher)| {
             let hindered = fetcher.lock().hindered(now);
-            hindered.into_iter().map(move |it| (leader, it))
+            hindered.into_iter().map(move |it| (key.leader, it))
         });
         all.collect()
     }

@@ -30,7 +30,7 @@ impl Task {
             }
         }
         let peers = self.broker.peers.clone();
-        match self.while_writing(peers.stream(self.key.0)).await {
+        match self.while_writing(peers.stream(self.key.leader)).await {
             None => self.is_over = true,
             Some(Err(error)) => self.disconnected(&error),
             Some(Ok((duplex, route))) => {

@@ -1,4 +1,4 @@
-//! The task that copies from one leader: what it does with received records, however they arrive.
+//! The task that copies from one leader: what it does with received records.
 
 use std::fmt::Display;
 use std::pin::Pin;
@@ -58,10 +58,8 @@ impl Task {
     ) -> Self {
         let config = &broker.config().replication;
         let options = FetchOptions {
-            replica_id: broker.id,
             replica_epoch: epoch,
             max_wait: millis(config.replica_fetch_wait_max_ms).max(LEAST_WAIT),
-            min_bytes: config.replica_fetch_min_bytes,
             max_bytes: config.replica_fetch_response_max_bytes,
             partition_max_bytes: config.replica_fetch_max_bytes,
             max_pause: millis(config.replica_fetch_backoff_ms),
@@ -82,18 +80,9 @@ impl Task {
 
     pub async fn run(mut self) {
         while !self.is_over {
-            if self.may_stream() {
-                self.stream().await;
-            } else {
-                self.fetch().await;
-            }
+            self.stream().await;
         }
         while self.writes.next().await.is_some() {}
-    }
-
-    pub fn may_stream(&self) -> bool {
-        // Further fetchers exist from level 3 on, a moment before the image shows it.
-        self.key.2 > 0 || self.broker.metadata.image().klamm_version() >= 2
     }
 
     /// Waits for `input`, but returns `None` at the deadline, and whenever there may be something new to
@@ -152,8 +141,8 @@ impl Task {
     /// Called when the leader has sent something.
     pub fn connected(&mut self) {
         if std::mem::take(&mut self.is_away) {
-            self.broker.failovers.lock().connected(self.key.0);
-            info!(leader = self.key.0, "fetching from the leader again");
+            self.broker.failovers.lock().connected(self.key.leader);
+            info!(leader = self.key.leader, "fetching from the leader again");
         }
     }
 
@@ -162,8 +151,11 @@ impl Task {
         let now = self.broker.clock.mono();
         fetcher.disconnected(now);
         if !std::mem::replace(&mut self.is_away, true) {
-            self.broker.failovers.lock().disconnected(self.key.0, now);
-            warn!(leader = self.key.0, partitions = fetcher.len(), %error, "cannot fetch from the leader; retrying");
+            self.broker
+                .failovers
+                .lock()
+                .disconnected(self.key.leader, now);
+            warn!(leader = self.key.leader, partitions = fetcher.len(), %error, "cannot fetch from the leader; retrying");
         }
     }
 

@@ -1,21 +1,19 @@
-//! Followers that copy real logs on a simulated disk. The leader is a model of Kafka's rules for
-//! fetches of followers.
+//! Followers that copy real logs on a simulated disk, over a stream from a real leader.
 
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use bytes::Bytes;
-use kafka_protocol::messages::fetch_request::FetchPartition;
-use kafka_protocol::messages::fetch_response::{EpochEndOffset, FetchableTopicResponse};
 use smallvec::smallvec;
 
 use super::*;
 use crate::manager::ReplicaManager;
-use crate::testing::{NOW, flushed_position, replica_manager, replica_manager_without_flushers};
+use crate::sender::tests::link::{FETCHER, Link};
+use crate::testing::{NOW, replica_manager, replica_manager_without_flushers};
+use klamm_base::config::replicas::MinIsr;
 use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::ids::NO_LEADER;
 use klamm_base::metadata::{DIRECTORY_UNASSIGNED, PartitionRegistration, TopicImage};
-use klamm_protocol::peer::Purpose;
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
 use klamm_storage::Log;
@@ -54,7 +52,13 @@ fn topic(
 }
 
 fn apply(replicas: &ReplicaManager, topic: &TopicImage) {
-    replicas.apply(topic, false, TopicConfig::default(), true, NOW);
+    // The high watermark must wait neither for the threads that flush, nor for a second replica.
+    let config = TopicConfig {
+        flush: Flush::Background,
+        min_insync_replicas: MinIsr::Set(1),
+        ..TopicConfig::default()
+    };
+    replicas.apply(topic, false, config, true, NOW);
 }
 
 fn with_log<T>(replicas: &ReplicaManager, number: usize, work: impl FnOnce(&mut Log) -> T) -> T {
@@ -94,100 +98,33 @@ fn bytes(log: &Log, mut from: Offset) -> Vec<u8> {
     all
 }
 
-/// How a leader answers a fetch from one follower (`Partition.readRecords`).
-fn answer(log: &Log, asked: &FetchPartition) -> PartitionData {
-    let (start, end) = (log.log_start_offset(), log.log_end_offset());
-    let data = PartitionData::default()
-        .with_partition_index(asked.partition)
-        .with_high_watermark(end)
-        .with_log_start_offset(start);
-    let out_of_range = || {
-        data.clone()
-            .with_error_code(ErrorCode::OffsetOutOfRange.code())
-    };
-    if asked.fetch_offset < start {
-        return out_of_range();
-    }
-    if asked.last_fetched_epoch >= 0 {
-        let Some(last) = log.last_offset_for_leader_epoch(asked.last_fetched_epoch) else {
-            return out_of_range();
-        };
-        if last.epoch < asked.last_fetched_epoch || last.end_offset < asked.fetch_offset {
-            let diverging = EpochEndOffset::default()
-                .with_epoch(last.epoch)
-                .with_end_offset(last.end_offset);
-            return data.with_diverging_epoch(diverging);
-        }
-    }
-    if asked.fetch_offset > end {
-        return out_of_range();
-    }
-    let records = match asked.fetch_offset == end {
-        true => Bytes::new(),
-        false => {
-            let mut plan = log.read(asked.fetch_offset, 150, true, end).unwrap();
-            if !plan.is_resident() {
-                plan.load().unwrap();
-            }
-            plan.finish().unwrap().records
-        }
-    };
-    data.with_records(Some(records))
-}
-
-/// Copies until nothing is left to do. Returns the number of requests. `observe` sees the follower
-/// after each answer.
+/// Copies over a new stream until nothing is left to do. `observe` sees the follower after each round trip.
 fn copy(
     leader: &ReplicaManager,
     follower: &ReplicaManager,
     topic: &TopicImage,
     mut observe: impl FnMut(),
-) -> usize {
+) {
     let mut fetchers = Fetchers::default();
     fetchers.follow(FOLLOWER, topic, &TopicConfig::default());
-    let fetcher = fetchers.get((LEADER, Purpose::Fetch, 0)).unwrap();
-    let mut fetcher = fetcher.lock();
-    let mut session: BTreeMap<i32, FetchPartition> = BTreeMap::new();
-    let mut requests = 0;
-    loop {
-        let position = |(topic, number): &PartitionId, epoch| {
-            let partition = follower.topic_by_id(*topic)?.partition(*number)?;
-            flushed_position(&partition, epoch)
-        };
-        let Some(request) = fetcher.next_request(&OPTIONS, Mono::ZERO, position) else {
-            return requests;
-        };
-        requests += 1;
-        assert!(
-            requests < 200,
-            "the follower still fetches after {requests} requests"
-        );
-        let named = request.topics.iter().flat_map(|t| &t.partitions);
-        let named: Vec<_> = named.cloned().collect();
-        if request.session_epoch > 0 && named.is_empty() && request.forgotten_topics_data.is_empty()
-        {
-            return requests;
-        }
-        session.extend(named.into_iter().map(|p| (p.partition, p)));
-        for forgotten in request.forgotten_topics_data {
-            for number in forgotten.partitions {
-                session.remove(&number);
-            }
-        }
-        let parts = session
-            .values()
-            .map(|asked| with_log(leader, asked.partition as usize, |log| answer(log, asked)));
-        let topic = FetchableTopicResponse::default()
-            .with_topic_id(topic.id)
-            .with_partitions(parts.collect());
-        let response = FetchResponse::default()
-            .with_session_id(SESSION)
-            .with_responses(vec![topic]);
-        let work = fetcher.answered(response, Mono::ZERO);
-        let (performed, _) = perform(follower, work, NOW);
-        fetcher.performed(performed, Mono::ZERO);
+    let options = FetchOptions {
+        // Two records.
+        partition_max_bytes: 170,
+        max_wait: Duration::from_secs(3600),
+        ..OPTIONS
+    };
+    let mut link = Link::open(fetchers.get(FETCHER).unwrap().clone(), options);
+    // Each step is longer than all pauses, so a step that wakes neither side is the last.
+    for now in (0..200).map(|seconds| Mono::from_millis(1000 * seconds)) {
+        let wake_ups = link.wake_ups;
+        link.follow(follower, now);
+        link.lead(leader, now);
         observe();
+        if link.wake_ups == wake_ups {
+            return;
+        }
     }
+    panic!("the follower still copies after 200 round trips");
 }
 
 /// All histories up to this length.
@@ -367,7 +304,7 @@ fn in_sync_follower_keeps_committed_records_that_its_leader_lacks() {
 }
 
 #[test]
-fn answer_for_another_epoch_or_position_changes_nothing() {
+fn part_for_another_epoch_or_position_changes_nothing() {
     let (leader, follower) = (replica_manager(LEADER), replica_manager(FOLLOWER));
     let now = topic(1, LEADER, EPOCH, |_| ());
     apply(&leader, &now);
@@ -427,8 +364,8 @@ fn partitions_follow_their_leader_and_their_class_of_durability() {
             .filter(|(_, followed)| *followed > 0)
             .collect()
     };
-    let (near, far) = ((1, Purpose::Fetch, 0), (3, Purpose::Fetch, 0));
-    let on_disk = (3, Purpose::DurableFetch, 0);
+    let (near, far) = (key(1, false), key(3, false));
+    let on_disk = key(3, true);
     let led_by = |leader, epoch| topic(2, leader, epoch, |_| ());
     let changed = fetchers.follow(FOLLOWER, &led_by(1, 0), &config);
     assert_eq!(changed, [near].into());
@@ -459,7 +396,7 @@ fn partitions_follow_their_leader_and_their_class_of_durability() {
 fn fetcher_without_partitions_is_retired_and_created_again() {
     let config = TopicConfig::default();
     let mut fetchers = Fetchers::default();
-    let key = (LEADER, Purpose::Fetch, 0);
+    let key = FETCHER;
     for epoch in 0..3 {
         let followed = topic(2, LEADER, epoch, |_| ());
         fetchers.follow(FOLLOWER, &followed, &config);

@@ -1,30 +1,34 @@
-//! The decisions of a fetcher, without logs.
+//! The decisions of a fetcher, without logs. The tests play the leader's end of the stream.
 
 mod copying;
 
-use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use uuid::Uuid;
 
+use self::Told::{Confirm, End, Start};
 use super::*;
 use crate::partition::FollowError;
 use klamm_base::ErrorCode;
+use klamm_protocol::replication::{Content, Open, Part, ToFollower, ToLeader};
 use klamm_storage::{AppendError, LogError};
 
 const OPTIONS: FetchOptions = FetchOptions {
-    replica_id: 2,
     replica_epoch: 7,
     max_wait: Duration::from_millis(500),
-    min_bytes: 1,
     max_bytes: 10_000,
     partition_max_bytes: 1000,
     max_pause: Duration::from_millis(100),
 };
 
-const SESSION: i32 = 55;
-
 fn id(number: i32) -> PartitionId {
     (Uuid::from_u128(1), number)
+}
+
+fn key(leader: BrokerId, is_durable: bool) -> FetcherKey {
+    FetcherKey {
+        leader,
+        is_durable,
+        number: 0,
+    }
 }
 
 /// A fetcher with the positions of its partitions.
@@ -32,24 +36,17 @@ fn id(number: i32) -> PartitionId {
 struct Bench {
     fetcher: Fetcher,
     positions: BTreeMap<PartitionId, FetchPosition>,
+    /// The partition of each number in the stream.
+    started: BTreeMap<Number, i32>,
     now_ms: u64,
 }
 
-/// What a request says, in short.
+/// A message to the leader, with its partition and its offset.
 #[derive(Debug, PartialEq)]
-struct Asked {
-    session: (i32, i32),
-    /// Partition number and offset.
-    named: Vec<(i32, Offset)>,
-    forgotten: Vec<i32>,
-}
-
-fn asked(session: (i32, i32), named: &[(i32, Offset)], forgotten: &[i32]) -> Option<Asked> {
-    Some(Asked {
-        session,
-        named: named.to_vec(),
-        forgotten: forgotten.to_vec(),
-    })
+enum Told {
+    Start(i32, Offset),
+    Confirm(i32, Offset),
+    End(i32),
 }
 
 impl Bench {
@@ -62,11 +59,11 @@ impl Bench {
         bench
     }
 
-    /// The same, after the first answer.
+    /// The same, after all partitions have been started in a stream.
     fn open(count: i32) -> Self {
         let mut bench = Self::new(count);
-        bench.next().unwrap();
-        bench.answer(vec![]);
+        bench.connect().unwrap();
+        assert_eq!(bench.next().len(), count as usize);
         bench
     }
 
@@ -87,36 +84,70 @@ impl Bench {
         self.fetcher.follow(id(number), &name, leader_epoch)
     }
 
-    fn request(&mut self) -> Option<FetchRequest> {
+    /// Opens a stream, if the fetcher wants one now.
+    fn connect(&mut self) -> Option<Open> {
+        if !self.fetcher.may_connect(self.now()) {
+            return None;
+        }
+        self.started.clear();
+        Some(self.fetcher.open_stream(&OPTIONS, key(1, false)))
+    }
+
+    fn messages(&mut self) -> Vec<ToLeader> {
         let (now, positions) = (self.now(), &self.positions);
-        self.fetcher
-            .next_request(&OPTIONS, now, |id, _| positions.get(id).copied())
+        let position = |id: &PartitionId, _| positions.get(id).copied();
+        let messages = self.fetcher.next_messages(&OPTIONS, now, position);
+        for message in &messages {
+            if let ToLeader::Start {
+                number, partition, ..
+            } = message
+            {
+                let earlier = self.started.insert(*number, *partition);
+                assert_eq!(earlier, None, "a number is used once");
+            }
+        }
+        messages
     }
 
-    fn next(&mut self) -> Option<Asked> {
-        let request = self.request()?;
-        let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
-        let forgotten = request.forgotten_topics_data.iter();
-        Some(Asked {
-            session: (request.session_id, request.session_epoch),
-            named: partitions.map(|p| (p.partition, p.fetch_offset)).collect(),
-            forgotten: forgotten.flat_map(|t| t.partitions.clone()).collect(),
-        })
+    fn next(&mut self) -> Vec<Told> {
+        let messages = self.messages().into_iter();
+        let told = messages.map(|message| match message {
+            ToLeader::Start {
+                partition,
+                position,
+                ..
+            } => Start(partition, position.offset),
+            ToLeader::Confirm {
+                number, position, ..
+            } => Confirm(self.started[&number], position.offset),
+            ToLeader::End { number } => End(self.started[&number]),
+        });
+        told.collect()
     }
 
-    fn answer(&mut self, parts: Vec<PartitionData>) -> Vec<Work> {
-        let topic = kafka_protocol::messages::fetch_response::FetchableTopicResponse::default()
-            .with_topic_id(id(0).0)
-            .with_partitions(parts);
-        let response = FetchResponse::default()
-            .with_session_id(SESSION)
-            .with_responses(vec![topic]);
-        self.fetcher.answered(response, self.now())
+    /// The number with which a partition was started last.
+    fn number(&self, partition: i32) -> Number {
+        let mut started = self.started.iter();
+        *started.rfind(|(_, it)| **it == partition).unwrap().0
     }
 
-    fn refuse(&mut self, code: ErrorCode) {
-        let response = FetchResponse::default().with_error_code(code.code());
-        assert!(self.fetcher.answered(response, self.now()).is_empty());
+    fn receive(&mut self, number: Number, offset: Offset, content: Content) {
+        self.fetcher.received(ToFollower::Part(Part {
+            number,
+            offset,
+            content,
+        }));
+    }
+
+    /// Sends a part for the end of a partition's log. Returns the work that is due then.
+    fn send(&mut self, partition: i32, content: Content) -> Vec<Work> {
+        let offset = self.positions[&id(partition)].offset;
+        self.receive(self.number(partition), offset, content);
+        self.work()
+    }
+
+    fn work(&mut self) -> Vec<Work> {
+        self.fetcher.take_work(self.now())
     }
 
     /// Reports that the work of a partition ended with `result`.
@@ -134,109 +165,129 @@ impl Bench {
         self.positions.get_mut(&id(number)).unwrap().offset = offset;
         self.done(number, Ok(()));
     }
+
+    /// Milliseconds until the next deadline.
+    fn pause_ms(&self) -> Option<u64> {
+        let resumes = self.fetcher.next_deadline()?;
+        Some(resumes.since(self.now()).as_millis() as u64)
+    }
+
+    /// Lets the check for slow writes pass, which all work schedules.
+    fn pass_stall_check(&mut self) -> Vec<Told> {
+        self.now_ms += 250;
+        self.next()
+    }
 }
 
-fn part(number: i32) -> PartitionData {
-    PartitionData::default()
-        .with_partition_index(number)
-        .with_high_watermark(4)
-        .with_log_start_offset(0)
+fn part(records: &'static [u8], high_watermark: Offset) -> Content {
+    Content::Records {
+        records: Bytes::from_static(records),
+        high_watermark,
+        log_start: 0,
+        purged_to: None,
+        is_exempt: false,
+    }
 }
 
-fn failed(number: i32, code: ErrorCode) -> PartitionData {
-    part(number)
-        .with_error_code(code.code())
-        .with_high_watermark(-1)
-        .with_log_start_offset(-1)
+fn records() -> Content {
+    part(b"records", 4)
+}
+
+fn failed(code: ErrorCode) -> Content {
+    Content::Failed(code.code())
 }
 
 #[test]
-fn requests_name_all_partitions_once_and_then_only_changed_ones() {
+fn stream_starts_all_partitions_once_and_then_confirms_only_changed_ones() {
     let mut bench = Bench::new(3);
-    let first = bench.request().unwrap();
-    assert_eq!((first.session_id, first.session_epoch), (0, 0));
-    assert_eq!(first.max_wait_ms, 0, "the answer opens the session");
+    let open = bench.connect().unwrap();
     assert_eq!(
-        (
-            first.replica_state.replica_id.0,
-            first.replica_state.replica_epoch
-        ),
-        (2, 7)
+        (open.broker_epoch, open.window, open.heartbeat_ms),
+        (7, 10_000, 500)
     );
-    assert_eq!(first.topics[0].partitions.len(), 3);
-    assert_eq!(first.topics[0].partitions[0].current_leader_epoch, 3);
-    assert_eq!(bench.next(), None, "the session is not open yet");
-    let work = bench.answer(vec![part(0), part(1)]);
-    assert_eq!(work.len(), 2);
+    let first = bench.messages();
+    let is_start = |it: &ToLeader| matches!(it, ToLeader::Start { leader_epoch: 3, position, .. } if position.max_bytes == 1000);
+    assert!(first.len() == 3 && first.iter().all(is_start), "{first:?}");
+    assert_eq!(bench.next(), []);
+    assert_eq!(bench.send(0, part(b"", 0)).len(), 1);
+    assert_eq!(bench.send(1, records()).len(), 1);
     bench.append(0, 0);
     bench.append(1, 5);
-    assert_eq!(bench.next(), asked((SESSION, 1), &[(1, 5)], &[]));
-    bench.answer(vec![]);
-    assert_eq!(bench.next(), asked((SESSION, 2), &[], &[]));
+    assert_eq!(bench.next(), [Confirm(1, 5)]);
+    assert_eq!(bench.next(), []);
 }
 
 #[test]
-fn new_partition_does_not_wait_for_the_request_in_flight() {
+fn new_partition_is_started_at_once() {
     let mut bench = Bench::open(1);
-    assert_eq!(bench.next(), asked((SESSION, 1), &[], &[]));
-    assert_eq!(bench.next(), None, "nothing is new");
+    assert_eq!(bench.next(), [], "nothing is new");
     assert!(bench.follow(1, 0));
-    assert_eq!(bench.next(), asked((SESSION, 2), &[(1, 0)], &[]));
+    assert_eq!(bench.next(), [Start(1, 0)]);
     assert!(bench.follow(2, 0));
-    assert_eq!(bench.next(), None, "two requests are in flight");
-    bench.answer(vec![]);
-    assert_eq!(bench.next(), asked((SESSION, 3), &[(2, 0)], &[]));
+    assert_eq!(bench.next(), [Start(2, 0)]);
 }
 
 #[test]
-fn answer_for_an_earlier_position_is_ignored() {
+fn part_for_an_earlier_start_is_ignored() {
     let mut bench = Bench::open(1);
-    bench.next().unwrap();
-    bench.follow(1, 0);
-    bench.next().unwrap();
-    assert_eq!(bench.answer(vec![part(0)]).len(), 1);
-    bench.append(0, 5);
-    assert_eq!(bench.next(), asked((SESSION, 3), &[(0, 5)], &[]));
-    // The second request was sent before the log has grown.
-    assert!(bench.answer(vec![part(0)]).is_empty());
-    let work = bench.answer(vec![part(0)]);
-    assert_eq!((work.len(), work[0].offset), (1, 5));
+    let earlier = bench.number(0);
+    assert!(bench.follow(0, 4));
+    bench.receive(earlier, 0, records());
+    assert!(bench.work().is_empty(), "the new epoch is not named yet");
+    assert_eq!(bench.next(), [End(0), Start(0, 0)]);
+    bench.receive(earlier, 0, records());
+    assert!(bench.work().is_empty());
+    let work = bench.send(0, records());
+    assert_eq!((work.len(), work[0].leader_epoch), (1, 4));
 }
 
 #[test]
-fn each_part_of_an_answer_has_its_step() {
-    let diverging = kafka_protocol::messages::fetch_response::EpochEndOffset::default()
-        .with_epoch(2)
-        .with_end_offset(8);
+fn each_kind_of_part_has_its_step() {
     let mut bench = Bench::open(4);
-    bench.next().unwrap();
-    let out_of_range = part(2).with_error_code(ErrorCode::OffsetOutOfRange.code());
-    let work = bench.answer(vec![
-        part(0).with_records(Some(bytes::Bytes::from_static(b"records"))),
-        part(1).with_diverging_epoch(diverging),
-        out_of_range.with_log_start_offset(9),
-        failed(3, ErrorCode::OffsetOutOfRange),
-    ]);
-    assert_eq!(
-        work.len(),
-        3,
-        "an answer without the leader's log start offset is asked again"
-    );
+    let work = bench.send(0, records());
     assert!(
         matches!(&work[0].step, Step::Append(fetched) if fetched.records == "records" && fetched.high_watermark == 4)
     );
+    let diverging = Content::Diverging {
+        epoch: 2,
+        end_offset: 8,
+    };
     assert!(matches!(
-        work[1].step,
+        bench.send(1, diverging)[0].step,
         Step::Truncate(EpochEnd {
             epoch: 2,
             end_offset: 8
         })
     ));
-    assert!(matches!(work[2].step, Step::RestartAt(9, _)));
+    let out_of_range = Content::OutOfRange {
+        log_start: 9,
+        high_watermark: 20,
+        producers: Bytes::from_static(b"producers"),
+    };
+    assert!(
+        matches!(&bench.send(2, out_of_range)[0].step, Step::RestartAt(9, producers) if producers == "producers")
+    );
+    assert!(bench.send(3, Content::Failed(i16::MAX)).is_empty());
+
+    bench.append(0, 4);
+    bench.append(1, 8);
+    bench.append(2, 9);
+    assert_eq!(
+        bench.next(),
+        [
+            End(1),
+            End(2),
+            End(3),
+            Confirm(0, 4),
+            Start(1, 8),
+            Start(2, 9)
+        ],
+        "after anything but an append, a partition starts again"
+    );
 }
 
 #[test]
-fn partition_with_an_error_leaves_the_session_and_returns_after_a_pause() {
+fn partition_with_an_error_leaves_the_stream_and_returns_after_a_pause() {
     for code in [
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::FencedLeaderEpoch,
@@ -247,234 +298,192 @@ fn partition_with_an_error_leaves_the_session_and_returns_after_a_pause() {
         ErrorCode::OffsetOutOfRange,
     ] {
         let mut bench = Bench::open(2);
-        bench.next().unwrap();
-        assert!(bench.answer(vec![failed(1, code)]).is_empty());
-        assert_eq!(bench.next(), asked((SESSION, 2), &[], &[1]), "{code}");
+        assert!(bench.send(1, failed(code)).is_empty());
+        assert_eq!(bench.next(), [End(1)], "{code}");
         // The pauses double up to the longest one.
-        let mut epoch = 3;
         for pause_ms in [10, 20, 40, 80, 100, 100] {
-            let resumes = bench.fetcher.next_deadline().unwrap();
-            assert_eq!(resumes.since(bench.now()).as_millis(), pause_ms, "{code}");
-            bench.now_ms += pause_ms as u64 - 1;
-            assert_eq!(bench.next(), None);
+            assert_eq!(bench.pause_ms(), Some(pause_ms), "{code}");
+            bench.now_ms += pause_ms - 1;
+            assert_eq!(bench.next(), []);
             bench.now_ms += 1;
-            assert_eq!(bench.next(), asked((SESSION, epoch), &[(1, 0)], &[]));
-            bench.answer(vec![]);
-            bench.answer(vec![failed(1, code)]);
-            assert_eq!(bench.next(), asked((SESSION, epoch + 1), &[], &[1]));
-            epoch += 2;
+            assert_eq!(bench.next(), [Start(1, 0)]);
+            bench.send(1, failed(code));
+            assert_eq!(bench.next(), [End(1)]);
         }
         assert!(!bench.follow(1, 3), "the same epoch does not end a pause");
         assert!(bench.follow(1, 4), "a new epoch ends it");
-        assert_eq!(bench.next(), asked((SESSION, epoch), &[(1, 0)], &[]));
+        assert_eq!(bench.next(), [Start(1, 0)]);
     }
 }
 
 #[test]
 fn failed_work_pauses_or_stops_the_partition() {
-    let full = || {
-        FollowError::Append(AppendError::Refused {
-            path: "/data".into(),
-            source: std::io::ErrorKind::StorageFull.into(),
-        })
-    };
-    let lacks = || FollowError::LacksCommitted {
+    let full = FollowError::Append(AppendError::Refused {
+        path: "/data".into(),
+        source: std::io::ErrorKind::StorageFull.into(),
+    });
+    let lacks = FollowError::LacksCommitted {
         diverges_at: 3,
         high_watermark: 5,
     };
-    let log = || {
-        FollowError::Log(LogError::AboveHighWatermark {
-            offset: 1,
-            high_watermark: 0,
-        })
-    };
-    for (error, resumes) in [(full(), true), (log(), true), (lacks(), false)] {
+    let log = FollowError::Log(LogError::AboveHighWatermark {
+        offset: 1,
+        high_watermark: 0,
+    });
+    for (error, resumes) in [(full, true), (log, true), (lacks, false)] {
         let text = error.to_string();
         let mut bench = Bench::open(2);
-        bench.next().unwrap();
-        bench.answer(vec![part(0)]);
+        bench.send(0, records());
         bench.done(0, Err(error));
-        assert_eq!(bench.next(), asked((SESSION, 2), &[], &[0]), "{text}");
-        assert_eq!(bench.fetcher.next_deadline().is_some(), resumes, "{text}");
+        assert_eq!(bench.next(), [End(0)], "{text}");
+        let expected = Vec::from_iter(resumes.then_some(Start(0, 0)));
+        assert_eq!(bench.pass_stall_check(), expected, "{text}");
         assert_eq!(bench.follow(0, 3), !resumes, "{text}");
     }
     let mut bench = Bench::open(1);
-    bench.next().unwrap();
-    bench.answer(vec![part(0)]);
+    bench.send(0, records());
     bench.positions.get_mut(&id(0)).unwrap().offset = 2;
     bench.done(0, Err(FollowError::Outdated));
-    assert_eq!(bench.next(), asked((SESSION, 2), &[(0, 2)], &[]));
+    assert_eq!(bench.next(), [End(0), Start(0, 2)]);
 }
 
 #[test]
 fn partition_that_cannot_follow_waits_for_newer_metadata() {
     let mut bench = Bench::open(2);
-    bench.next().unwrap();
+    bench.send(1, records());
     let position = bench.positions.remove(&id(1)).unwrap();
-    bench.answer(vec![part(1)]);
     bench.done(1, Ok(()));
-    assert_eq!(bench.next(), asked((SESSION, 2), &[], &[1]));
-    assert_eq!(bench.fetcher.next_deadline(), None);
+    assert_eq!(bench.next(), [End(1)]);
     bench.positions.insert(id(1), position);
+    assert_eq!((bench.pass_stall_check(), bench.pause_ms()), (vec![], None));
     assert!(bench.follow(1, 3));
-    assert_eq!(bench.next(), asked((SESSION, 3), &[(1, 0)], &[]));
+    assert_eq!(bench.next(), [Start(1, 0)]);
 }
 
 #[test]
 fn partition_that_moves_away_is_forgotten_and_may_come_back() {
     let mut bench = Bench::open(2);
     assert!(bench.fetcher.forget(id(1)) && !bench.fetcher.forget(id(1)));
-    assert_eq!(bench.next(), asked((SESSION, 1), &[], &[1]));
-    assert!(bench.answer(vec![part(1)]).is_empty());
+    assert_eq!(bench.next(), [End(1)]);
+    assert!(bench.send(1, records()).is_empty());
     bench.follow(1, 5);
-    assert_eq!(bench.next(), asked((SESSION, 2), &[(1, 0)], &[]));
-    bench.answer(vec![]);
+    assert_eq!(bench.next(), [Start(1, 0)]);
     bench.fetcher.forget(id(1));
     bench.follow(1, 6);
-    assert_eq!(
-        bench.next(),
-        asked((SESSION, 3), &[(1, 0)], &[]),
-        "forgetting it would remove what is named"
-    );
+    assert_eq!(bench.next(), [End(1), Start(1, 0)]);
     // A result for the previous epoch changes nothing.
     bench.done(1, Err(FollowError::Unusable("")));
-    assert_eq!(bench.fetcher.next_deadline(), None);
+    assert_eq!(bench.pause_ms(), None);
 }
 
 #[test]
-fn lost_session_is_opened_again_at_once_and_then_more_slowly() {
-    for code in [
-        ErrorCode::FetchSessionIdNotFound,
-        ErrorCode::InvalidFetchSessionEpoch,
-        ErrorCode::FetchSessionTopicIdError,
-    ] {
-        let mut bench = Bench::open(2);
-        bench.next().unwrap();
-        bench.follow(2, 0);
-        bench.next().unwrap();
-        bench.refuse(code);
-        assert_eq!(
-            bench.next(),
-            None,
-            "the second request has no answer yet: {code}"
-        );
-        bench.refuse(code);
-        let all = [(0, 0), (1, 0), (2, 0)];
-        assert_eq!(bench.next(), asked((SESSION, 0), &all, &[]), "{code}");
-        bench.refuse(code);
-        assert_eq!(bench.next(), None);
-        bench.now_ms += 20;
-        assert_eq!(bench.next(), asked((0, 0), &all, &[]), "{code}");
-    }
-}
-
-#[test]
-fn other_errors_and_lost_connections_are_retried_after_a_pause() {
-    let mut bench = Bench::open(1);
-    bench.next().unwrap();
-    bench.refuse(ErrorCode::ClusterAuthorizationFailed);
-    for pause_ms in [10, 20, 40, 80, 100] {
-        let resumes = bench.fetcher.next_deadline().unwrap();
-        assert_eq!(resumes.since(bench.now()).as_millis(), pause_ms);
-        bench.now_ms += pause_ms as u64 - 1;
-        assert_eq!(bench.next(), None);
-        bench.now_ms += 1;
-        bench.next().unwrap();
-        bench.fetcher.disconnected(bench.now());
-        assert_eq!(bench.fetcher.in_flight(), 0);
-    }
-    bench.now_ms += 100;
-    assert_eq!(bench.next(), asked((0, 0), &[(0, 0)], &[]));
-    bench.answer(vec![]);
-    bench.next().unwrap();
+fn new_stream_starts_all_partitions_at_their_positions() {
+    let mut bench = Bench::open(3);
+    bench.send(0, records());
+    bench.append(0, 5);
+    bench.send(1, records());
+    bench.receive(bench.number(2), 0, records());
     bench.fetcher.disconnected(bench.now());
-    let resumes = bench.fetcher.next_deadline().unwrap();
-    assert_eq!(
-        resumes.since(bench.now()).as_millis(),
-        10,
-        "an answer ends the series"
-    );
+    assert!(bench.work().is_empty(), "waiting parts end with the stream");
+    bench.now_ms += 10;
+    bench.connect().unwrap();
+    assert_eq!(bench.next(), [Start(0, 5), Start(2, 0)]);
+    bench.append(1, 7);
+    assert_eq!(bench.next(), [Start(1, 7)], "after its write has ended");
+}
+
+#[test]
+fn lost_connections_are_retried_after_a_pause() {
+    let mut bench = Bench::open(1);
+    for pause_ms in [10, 20, 40, 80, 100, 100] {
+        bench.fetcher.disconnected(bench.now());
+        assert_eq!(bench.pause_ms(), Some(pause_ms));
+        bench.now_ms += pause_ms - 1;
+        assert!(bench.connect().is_none());
+        bench.now_ms += 1;
+        bench.connect().unwrap();
+        assert_eq!(bench.next(), [Start(0, 0)]);
+    }
+    bench.fetcher.received(ToFollower::Heartbeat);
+    bench.fetcher.disconnected(bench.now());
+    assert_eq!(bench.pause_ms(), Some(10), "a message ends the series");
 }
 
 #[test]
 fn lag_counts_committed_records_of_the_partition_furthest_behind() {
     let mut bench = Bench::open(2);
-    bench.next().unwrap();
     assert_eq!(bench.fetcher.max_lag(), 0);
-    bench.answer(vec![part(0), part(1).with_high_watermark(90)]);
+    bench.send(0, records());
+    bench.send(1, part(b"records", 90));
     bench.append(0, 4);
     bench.append(1, 20);
-    bench.next().unwrap();
+    bench.next();
     assert_eq!(bench.fetcher.max_lag(), 70);
     bench.fetcher.forget(id(1));
     assert_eq!(bench.fetcher.max_lag(), 0);
 }
 
 #[test]
-fn without_a_session_every_request_names_all_partitions() {
-    let mut bench = Bench::new(2);
-    bench.next().unwrap();
-    let refused = FetchResponse::default();
-    bench.fetcher.answered(refused.clone(), bench.now());
-    for _ in 0..3 {
-        let request = bench.request().unwrap();
-        assert_eq!((request.session_id, request.session_epoch), (0, -1));
-        assert_eq!(
-            (request.topics[0].partitions.len(), request.max_wait_ms),
-            (2, 500)
-        );
-        bench.follow(0, 3);
-        assert_eq!(bench.next(), None);
-        bench.fetcher.answered(refused.clone(), bench.now());
-    }
-}
-
-#[test]
-fn fetcher_rests_without_partitions() {
-    let mut bench = Bench::default();
-    assert_eq!((bench.next(), bench.fetcher.next_deadline()), (None, None));
+fn parts_that_arrive_during_a_write_are_applied_together_after_its_confirmation() {
     let mut bench = Bench::open(1);
-    bench.fetcher.forget(id(0));
-    assert_eq!((bench.next(), bench.fetcher.next_deadline()), (None, None));
-    bench.follow(1, 4);
-    assert_eq!(bench.next(), asked((SESSION, 1), &[(1, 0)], &[0]));
-    bench.answer(vec![failed(1, ErrorCode::NotLeaderOrFollower)]);
-    assert_eq!(bench.next(), None);
-    assert!(bench.fetcher.next_deadline().is_some());
-}
-
-#[test]
-fn other_partitions_are_fetched_while_records_are_written() {
-    let mut bench = Bench::open(3);
-    bench.next().unwrap();
-    assert_eq!(bench.answer(vec![part(0), part(1)]).len(), 2);
-    assert_eq!(bench.next(), asked((SESSION, 2), &[], &[0, 1]));
-    assert_eq!(bench.next(), None);
-    bench.append(1, 5);
-    assert_eq!(bench.next(), asked((SESSION, 3), &[(1, 5)], &[]));
-    bench.append(0, 7);
-    assert_eq!(bench.next(), None, "two requests are in flight");
-    bench.answer(vec![]);
-    assert_eq!(bench.next(), asked((SESSION, 4), &[(0, 7)], &[]));
-
-    let mut bench = Bench::open(1);
-    bench.next().unwrap();
-    bench.answer(vec![part(0)]);
-    assert_eq!(bench.next(), None, "nothing else can be fetched");
+    bench.send(0, records());
+    let number = bench.number(0);
+    bench.receive(number, 5, records());
+    bench.receive(number, 10, records());
+    bench.receive(number, 15, failed(ErrorCode::NotLeaderOrFollower));
+    assert!(bench.work().is_empty());
     bench.append(0, 5);
-    assert_eq!(bench.next(), asked((SESSION, 2), &[(0, 5)], &[]));
+    assert!(bench.work().is_empty(), "the confirmation comes first");
+    assert_eq!(bench.next(), [Confirm(0, 5)]);
+    let work = bench.work();
+    let later = Vec::from_iter(work[0].later.iter().map(|(offset, _)| *offset));
+    assert_eq!((work.len(), work[0].offset, later), (1, 5, vec![10]));
+    bench.append(0, 15);
+    let confirmed = bench.messages();
+    assert!(
+        matches!(confirmed[..], [ToLeader::Confirm { done_bytes: 21, .. }]),
+        "{confirmed:?}"
+    );
+    assert!(bench.work().is_empty());
+    assert_eq!(bench.next(), [End(0)]);
+}
+
+#[test]
+fn fetcher_is_idle_without_partitions() {
+    let mut bench = Bench::default();
+    assert!(bench.connect().is_none() && bench.pause_ms().is_none());
+    let mut bench = Bench::open(1);
+    bench.send(0, failed(ErrorCode::NotLeaderOrFollower));
+    assert!(bench.pause_ms().is_some());
+    bench.fetcher.forget(id(0));
+    assert_eq!((bench.next(), bench.pause_ms()), (vec![End(0)], None));
+    assert!(bench.connect().is_none());
+}
+
+#[test]
+fn other_partitions_are_copied_while_records_are_written() {
+    let mut bench = Bench::open(3);
+    assert_eq!(bench.send(0, records()).len(), 1);
+    assert_eq!(bench.send(1, records()).len(), 1);
+    assert_eq!(bench.next(), []);
+    bench.append(1, 5);
+    assert_eq!(bench.next(), [Confirm(1, 5)]);
+    assert_eq!(bench.pass_stall_check(), [End(0)], "its write is slow");
+    assert_eq!(bench.send(2, records()).len(), 1);
+    bench.append(0, 7);
+    assert_eq!(bench.next(), [Start(0, 7)]);
 }
 
 #[test]
 fn position_is_named_only_after_it_is_durable() {
     let mut bench = Bench::new(2);
     bench.positions.get_mut(&id(1)).unwrap().awaits_flush = true;
-    assert_eq!(bench.next(), asked((0, 0), &[(0, 0)], &[]));
-    bench.answer(vec![]);
+    bench.connect().unwrap();
+    assert_eq!(bench.next(), [Start(0, 0)]);
     bench.positions.get_mut(&id(1)).unwrap().awaits_flush = false;
-    assert_eq!(bench.fetcher.next_deadline(), Some(Mono::from_millis(10)));
+    assert_eq!(bench.pause_ms(), Some(10));
     bench.now_ms = 10;
-    assert_eq!(bench.next(), asked((SESSION, 1), &[(1, 0)], &[]));
+    assert_eq!(bench.next(), [Start(1, 0)]);
 }
 
 #[test]
@@ -485,20 +494,18 @@ fn partition_without_progress_reports_its_obstacle_until_it_copies_again() {
         all.map(|it| (it.obstacle, it.since)).collect::<Vec<_>>()
     };
     assert_eq!(hindered(&bench), []);
-    let corrupt = PartitionData::default().with_error_code(ErrorCode::CorruptMessage.code());
     for _ in 0..20 {
-        bench.next().unwrap();
-        bench.answer(vec![corrupt.clone()]);
+        bench.send(0, failed(ErrorCode::CorruptMessage));
         bench.now_ms += 1000;
         assert_eq!(hindered(&bench), [(Obstacle::DamagedLeader, Mono::ZERO)]);
+        assert_eq!(bench.next(), [End(0), Start(0, 0)]);
     }
-    bench.next().unwrap();
-    bench.answer(vec![PartitionData::default()]);
+    bench.send(0, records());
     bench.done(0, Ok(()));
     assert_eq!(hindered(&bench), []);
 
-    bench.next().unwrap();
-    bench.answer(vec![PartitionData::default()]);
+    bench.next();
+    bench.send(0, records());
     assert_eq!(hindered(&bench), [(Obstacle::SlowDisk, bench.now())]);
     bench.done(0, Err(AppendError::Closed.into()));
     let stopped = bench.now();

@@ -5,13 +5,19 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::fetcher::{FetchOptions, SharedFetcher, Work, perform};
+use crate::fetcher::{FetchOptions, FetcherKey, SharedFetcher, Work, perform};
+use crate::manager::ReplicaManager;
 use crate::sender::{Read, Senders, SharedSender};
-use crate::testing::{NOW, Replicas, flushed_position, follower};
-use crate::throttle::Throttles;
+use crate::testing::{NOW, OWN, flushed_position, follower};
 use klamm_base::time::Mono;
-use klamm_protocol::peer::Purpose;
 use klamm_protocol::replication::{ToFollower, ToLeader};
+
+/// The fetcher that copies from the broker under test.
+pub const FETCHER: FetcherKey = FetcherKey {
+    leader: OWN,
+    is_durable: false,
+    number: 0,
+};
 
 pub struct Link {
     pub senders: Senders,
@@ -42,11 +48,11 @@ pub struct Link {
 }
 
 impl Link {
-    pub fn open(fetcher: Arc<SharedFetcher>, options: FetchOptions, sent: Arc<Throttles>) -> Self {
-        let open = fetcher.lock().open_stream(&options, (0, Purpose::Fetch, 0));
+    pub fn open(fetcher: Arc<SharedFetcher>, options: FetchOptions) -> Self {
+        let open = fetcher.lock().open_stream(&options, FETCHER);
         let senders = Senders::default();
         Self {
-            sender: senders.open(2, &open, sent),
+            sender: senders.open(2, &open),
             senders,
             fetcher,
             options,
@@ -70,7 +76,7 @@ impl Link {
         self.started.iter().filter(|it| **it == partition).count()
     }
 
-    pub fn lead(&mut self, leader: &Replicas, now: Mono) {
+    pub fn lead(&mut self, leader: &ReplicaManager, now: Mono) {
         let mut sender = self.sender.lock();
         let mut is_woken = sender.signal.take() || sender.next_deadline() <= now;
         while let Some((_, message)) = self.to_leader.pop_front_if(|(at, _)| *at <= now) {
@@ -79,9 +85,7 @@ impl Link {
         }
         self.wake_ups += usize::from(is_woken);
         while std::mem::take(&mut is_woken) {
-            let mut round = sender
-                .read(&leader.manager, follower(2), true, now)
-                .unwrap();
+            let mut round = sender.read(leader, follower(2), true, now).unwrap();
             is_woken = !round.cold.is_empty();
             let loaded = round.cold.into_iter().map(Read::load).collect();
             round.messages.extend(sender.loaded(loaded));
@@ -102,7 +106,7 @@ impl Link {
         }
     }
 
-    pub fn follow(&mut self, replicas: &Replicas, now: Mono) {
+    pub fn follow(&mut self, replicas: &ReplicaManager, now: Mono) {
         let mut fetcher = self.fetcher.lock();
         self.has_news |= fetcher.next_deadline().is_some_and(|at| at <= now);
         while let Some((_, message)) = self.to_follower.pop_front_if(|(at, _)| *at <= now) {
@@ -112,7 +116,7 @@ impl Link {
         self.wake_ups += usize::from(self.has_news);
         while std::mem::take(&mut self.has_news) {
             let position =
-                |id: &(_, i32), epoch| flushed_position(&replicas.partition(id.1), epoch);
+                |id: &(_, i32), epoch| flushed_position(&*replicas.partition("t", id.1)?, epoch);
             for message in fetcher.next_messages(&self.options, now, position) {
                 if let ToLeader::Start { partition, .. } = message {
                     self.started.push(partition);
@@ -123,7 +127,7 @@ impl Link {
             let ends = |work: &mut Work| !self.hung.contains(&work.partition.1);
             let work: Vec<Work> = self.unfinished.extract_if(.., ends).collect();
             self.has_news = !work.is_empty();
-            fetcher.performed(perform(&replicas.manager, work, NOW).0, now);
+            fetcher.performed(perform(replicas, work, NOW).0, now);
         }
     }
 }

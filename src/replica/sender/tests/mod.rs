@@ -2,7 +2,7 @@
 
 pub mod link;
 
-use self::link::Link;
+use self::link::{FETCHER, Link};
 use super::*;
 use crate::fetcher::{FetchOptions, Fetchers, SharedFetcher};
 use crate::testing::{
@@ -10,16 +10,13 @@ use crate::testing::{
 };
 use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::ids::Offset;
-use klamm_protocol::peer::Purpose;
 
 const ROUND_TRIP_MS: u64 = 20;
 const WINDOW: usize = 100_000;
 const PART: usize = 10_000;
 const OPTIONS: FetchOptions = FetchOptions {
-    replica_id: 2,
     replica_epoch: BROKER_EPOCH,
     max_wait: Duration::from_millis(500),
-    min_bytes: 1,
     max_bytes: WINDOW as i32,
     partition_max_bytes: PART as i32,
     max_pause: Duration::from_secs(1),
@@ -56,8 +53,8 @@ impl Pair {
         });
         let mut fetchers = Fetchers::default();
         fetchers.follow(2, &follower.topic(), &follower.config);
-        let fetcher = fetchers.get((OWN, Purpose::Fetch, 0)).unwrap().clone();
-        let mut link = Link::open(fetcher, options, Arc::default());
+        let fetcher = fetchers.get(FETCHER).unwrap().clone();
+        let mut link = Link::open(fetcher, options);
         link.delay = Duration::from_millis(ROUND_TRIP_MS / 2);
         Self {
             leader,
@@ -69,11 +66,11 @@ impl Pair {
 
     fn run(&mut self, millis: u64) {
         for _ in 0..millis {
-            self.link.lead(&self.leader, self.now);
+            self.link.lead(&self.leader.manager, self.now);
             self.now = self.now + Duration::from_millis(1);
-            self.link.follow(&self.follower, self.now);
+            self.link.follow(&self.follower.manager, self.now);
         }
-        self.link.lead(&self.leader, self.now);
+        self.link.lead(&self.leader.manager, self.now);
     }
 
     fn fill(&self, number: i32, batches: usize) {
@@ -317,7 +314,7 @@ fn replaced_stream_moves_no_high_watermark() {
         window: 1,
         heartbeat_ms: 500,
     };
-    let _newer = pair.link.senders.open(2, &open, Arc::default());
+    let _newer = pair.link.senders.open(2, &open);
     let mut replaced = pair.link.sender.lock();
     assert!(replaced.signal.take());
     let round = replaced.read(&pair.leader.manager, follower(2), true, pair.now);
@@ -364,11 +361,7 @@ fn several_fetchers_share_the_partitions_of_a_leader_and_keep_their_streams() {
     );
     let senders = Senders::default();
     let open = |(key, fetcher): (_, &Arc<SharedFetcher>)| {
-        senders.open(
-            2,
-            &fetcher.lock().open_stream(&OPTIONS, key),
-            Arc::default(),
-        )
+        senders.open(2, &fetcher.lock().open_stream(&OPTIONS, key))
     };
     let streams = Vec::from_iter(fetchers.iter().map(open));
     assert_eq!(

@@ -1,44 +1,28 @@
-//! What a simulated broker does as a leader: it accepts records, answers followers, and has the
-//! in-sync replicas changed.
+//! What a simulated broker does as a leader: it accepts records, and has the in-sync replicas changed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::{AlterPartitionResponse, FetchRequest, FetchResponse};
+use kafka_protocol::messages::AlterPartitionResponse;
 
 use super::coordinator::{self, Coordinator};
-use super::{Broker, CallId, Moment, Outbox, TOPIC};
-use crate::stepwise::messages::{self, Request, Response};
+use super::{Broker, Moment, Outbox, TOPIC};
+use crate::stepwise::messages::Request;
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
-use klamm_base::ids::{BrokerId, Offset};
+use klamm_base::ids::Offset;
 use klamm_base::time::Mono;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
 use klamm_protocol::record::validate::validate;
-use klamm_replica::fetch::PartitionFetch;
-use klamm_replica::fetch_follower::{FetchWait, SessionFetch};
-use klamm_replica::isolation::Isolation;
 use klamm_replica::isr_changes::Requester;
-use klamm_replica::isr_tracker::FollowerIdentity;
 use klamm_replica::partition::{Acks, Awaited, OffsetWatch};
 use klamm_replica::waiters::Signal;
 
 /// `replica.lag.time.max.ms`
 const MAX_LAG: Duration = Duration::from_millis(1500);
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A follower's fetch that waits at this leader.
-pub(super) struct WaitingFetch {
-    call: CallId,
-    from: FollowerIdentity,
-    fetch: SessionFetch,
-    max_bytes: usize,
-    start: Mono,
-    wait: FetchWait,
-    is_new: bool,
-}
 
 pub(super) struct WaitingProduce {
     partition: i32,
@@ -50,77 +34,6 @@ pub(super) struct WaitingProduce {
 }
 
 impl Broker {
-    /// Starts a follower's fetch.
-    pub fn fetch(
-        &mut self,
-        call: CallId,
-        from: BrokerId,
-        purpose: Purpose,
-        request: FetchRequest,
-        now: Moment,
-        out: &mut Outbox,
-    ) {
-        let mut refuse = |code: ErrorCode| {
-            let response = FetchResponse::default().with_error_code(code.code());
-            out.responses.push((call, Response::Fetch(response)));
-        };
-        let broker_epoch = request.replica_state.replica_epoch;
-        let from = match FollowerIdentity::of(&self.image, from, broker_epoch) {
-            Ok(from) => from,
-            Err(code) => return refuse(code),
-        };
-        self.next_session += 1;
-        let (session, id) = (messages::session_request(&request), self.next_session);
-        let started = self.sessions.start_fetch(from.id, purpose, session, || id);
-        match started {
-            Err(code) => refuse(code),
-            Ok(fetch) => self.fetches.push(WaitingFetch {
-                call,
-                from,
-                fetch,
-                max_bytes: request.max_bytes.max(0) as usize,
-                start: now.mono,
-                wait: FetchWait::new(Duration::from_millis(request.max_wait_ms.max(0) as u64)),
-                is_new: true,
-            }),
-        }
-    }
-
-    pub(super) fn answer_fetches(&mut self, now: Moment, out: &mut Outbox) {
-        let mut index = 0;
-        while index < self.fetches.len() {
-            let waiting = &mut self.fetches[index];
-            let is_late = waiting.start + waiting.wait.until() <= now.mono;
-            let is_raised = waiting.fetch.signal.take();
-            if !(std::mem::take(&mut waiting.is_new) || is_raised || is_late) {
-                index += 1;
-                continue;
-            }
-            let mut read = waiting.fetch.read(
-                &self.replicas,
-                waiting.from,
-                waiting.max_bytes,
-                is_late,
-                now.mono,
-            );
-            self.isr_changes.add(std::mem::take(&mut read.joinable));
-            if waiting.wait.is_over(&read, is_late) {
-                let waiting = self.fetches.remove(index);
-                let load = |(wanted, fetch): (_, PartitionFetch)| {
-                    (wanted, fetch.load(Isolation::ReadUncommitted))
-                };
-                read.partitions = read.partitions.into_iter().map(load).collect();
-                waiting.fetch.settle(waiting.from.id, &mut read);
-                let response =
-                    messages::fetch_response(waiting.fetch.session_id(), read.partitions);
-                out.responses
-                    .push((waiting.call, Response::Fetch(response)));
-            } else {
-                index += 1;
-            }
-        }
-    }
-
     /// Asks the controller for other ISRs. One request at a time.
     pub(super) fn change_isrs(&mut self, now: Moment, out: &mut Outbox) {
         let (Some(controller), None) = (self.controller, &self.changing) else {

@@ -9,17 +9,16 @@ mod coordinator;
 mod leading;
 mod streams;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use kafka_protocol::messages::FetchResponse;
 use uuid::Uuid;
 
 use self::coordinator::Coordinator;
-use self::leading::{WaitingFetch, WaitingProduce};
+use self::leading::WaitingProduce;
 use self::streams::Served;
 use super::cluster::ConnectionId;
 use super::messages::{Request, Response};
@@ -35,7 +34,6 @@ use klamm_base::time::Mono;
 use klamm_controller::testing::{heartbeat, registration};
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::replication::ToFollower;
-use klamm_replica::fetch_follower::FollowerSessions;
 use klamm_replica::fetcher::{
     FetchOptions, FetcherKey, Fetchers, Performed, Unflushed, Work, perform,
 };
@@ -109,20 +107,14 @@ pub struct Broker {
     isr_changes: IsrChanges,
     next_heartbeat: Mono,
     fetchers: Fetchers,
-    /// Responses that wait for a flush of the previous one.
-    fetched: BTreeMap<FetcherKey, VecDeque<FetchResponse>>,
-    /// Responses that wait for their write, as large ones do on the pool for blocking work.
+    /// Work that waits for its write, as large parts do on the pool for blocking work.
     writing: BTreeMap<FetcherKey, Vec<Work>>,
     pub is_pool_busy: bool,
     flushing: BTreeMap<FetcherKey, (Vec<Performed>, Unflushed)>,
-    /// This follower uses streams, and has opened them to these leaders.
-    streams: bool,
+    /// This follower has opened streams to these leaders.
     connected: BTreeSet<BrokerId>,
     senders: Senders,
     served: BTreeMap<ConnectionId, Served>,
-    sessions: FollowerSessions,
-    next_session: i32,
-    fetches: Vec<WaitingFetch>,
     produces: Vec<WaitingProduce>,
     coordinator: Option<Coordinator>,
 }
@@ -177,17 +169,12 @@ impl Broker {
             isr_changes: IsrChanges::default(),
             next_heartbeat: Mono::ZERO,
             fetchers: Fetchers::default(),
-            fetched: BTreeMap::new(),
             writing: BTreeMap::new(),
             is_pool_busy: false,
             flushing: BTreeMap::new(),
-            streams: false,
             connected: BTreeSet::new(),
             senders: Senders::default(),
             served: BTreeMap::new(),
-            sessions: FollowerSessions::default(),
-            next_session: 0,
-            fetches: Vec::new(),
             produces: Vec::new(),
             coordinator: None,
         })
@@ -233,10 +220,8 @@ impl Broker {
 
     fn fetch_options(&self) -> FetchOptions {
         FetchOptions {
-            replica_id: self.id,
             replica_epoch: self.epoch,
             max_wait: Duration::from_millis(500),
-            min_bytes: 1,
             max_bytes: self.plan.fetch_bytes,
             partition_max_bytes: self.plan.fetch_bytes,
             max_pause: Duration::from_millis(200),
@@ -282,47 +267,28 @@ impl Broker {
                 ));
             }
         }
-        for (key, _) in self.fetchers.iter() {
-            self.fetched.entry(key).or_default();
-        }
     }
 
     /// Does everything that can be done now without another event.
     pub fn work(&mut self, now: Moment, out: &mut Outbox) {
-        self.answer_fetches(now, out);
         self.serve_streams(now, out);
-        self.follow_level(now);
-        self.apply_fetched(now, out);
+        self.apply_received(now, out);
         self.finish_produces(now, out);
         self.coordinator
             .take_if(|it| it.respond(&mut out.acknowledged).is_err());
         if self.epoch >= 0 {
             self.change_isrs(now, out);
         }
-        if self.may_copy() && !self.streams {
-            let options = self.fetch_options();
-            for (key, fetcher) in self.fetchers.iter() {
-                let mut fetcher = fetcher.lock();
-                let position = |id: &(Uuid, i32), epoch| {
-                    self.partition(id.1).and_then(|p| p.fetch_position(epoch))
-                };
-                while let Some(request) = fetcher.next_request(&options, now.mono, position) {
-                    out.requests.push((key.0, key.1, Request::Fetch(request)));
-                }
-            }
-        }
     }
 
     /// Takes the response to the oldest request on a connection.
-    pub fn answered(&mut self, key: FetcherKey, response: Response, now: Moment) {
+    pub fn answered(&mut self, from: BrokerId, response: Response, now: Moment) {
         match response {
             Response::Stream(messages) => {
-                let key = self.fetcher_of(key.0).expect("it has opened the stream");
+                let key = self.fetcher_of(from).expect("it has opened the stream");
                 let mut fetcher = self.fetchers.get(key).expect("it exists").lock();
                 messages.into_iter().for_each(|it| fetcher.received(it));
             }
-            Response::Fetch(_) if self.streams => {}
-            Response::Fetch(response) => self.fetched.entry(key).or_default().push_back(response),
             Response::Register(response) => {
                 self.registering = false;
                 // On an error, the next tick tries again.
@@ -361,18 +327,14 @@ impl Broker {
     }
 
     /// A connection has ended. Its requests get no response.
-    pub fn disconnected(&mut self, key: FetcherKey, now: Moment) {
-        if key.1 == Purpose::Control {
+    pub fn disconnected(&mut self, to: BrokerId, purpose: Purpose, now: Moment) {
+        if purpose == Purpose::Control {
             return self.controller_failed(now);
         }
-        if self.streams != (key.1 == Purpose::Stream) {
-            return;
-        }
-        self.connected.remove(&key.0);
-        if let Some(key) = self.fetcher_of(key.0)
+        self.connected.remove(&to);
+        if let Some(key) = self.fetcher_of(to)
             && let Some(fetcher) = self.fetchers.get(key)
         {
-            self.fetched.entry(key).or_default().clear();
             fetcher.lock().disconnected(now.mono);
         }
     }
@@ -388,16 +350,14 @@ impl Broker {
         matches!(self.stage, Stage::Serving | Stage::Leaving)
     }
 
-    fn apply_fetched(&mut self, now: Moment, out: &mut Outbox) {
-        let keys: Vec<FetcherKey> = self.fetched.keys().copied().collect();
+    fn apply_received(&mut self, now: Moment, out: &mut Outbox) {
+        let keys: Vec<FetcherKey> = self.fetchers.iter().map(|(key, _)| key).collect();
         for key in keys {
             let Some(fetcher) = self.fetchers.get(key).cloned() else {
                 continue;
             };
             loop {
-                if self.streams {
-                    self.confirm(key, now, out);
-                }
+                self.confirm(key, now, out);
                 if self.is_pool_busy && self.writing.contains_key(&key) {
                     break;
                 }
@@ -417,11 +377,10 @@ impl Broker {
                     fetcher.lock().performed(performed, now.mono);
                     continue;
                 }
-                let next = self.fetched.get_mut(&key).and_then(VecDeque::pop_front);
-                let answered = next.map(|response| fetcher.lock().answered(response, now.mono));
-                let Some(work) = answered.or_else(|| self.streamed_work(key, now)) else {
+                let work = fetcher.lock().take_work(now.mono);
+                if work.is_empty() {
                     break;
-                };
+                }
                 self.writing.insert(key, work);
             }
         }

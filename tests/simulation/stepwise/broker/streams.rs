@@ -1,14 +1,12 @@
 //! Both ends of the replication streams of a simulated broker.
 
-use std::sync::Arc;
-
 use super::{Broker, Moment, Outbox};
 use crate::stepwise::cluster::ConnectionId;
 use crate::stepwise::messages::Request;
 use klamm_base::ids::BrokerId;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::replication::{Content, Open, ToFollower, ToLeader};
-use klamm_replica::fetcher::{FetcherKey, Work};
+use klamm_replica::fetcher::FetcherKey;
 use klamm_replica::isr_tracker::FollowerIdentity;
 use klamm_replica::sender::{Read, SharedSender};
 
@@ -24,11 +22,10 @@ pub(super) struct Served {
 
 impl Broker {
     pub fn open_stream(&mut self, connection: ConnectionId, follower: BrokerId, open: Open) {
-        self.sessions.end(follower);
         let served = Served {
             follower,
             broker_epoch: open.broker_epoch,
-            sender: self.senders.open(follower, &open, Arc::default()),
+            sender: self.senders.open(follower, &open),
             has_received: true,
             cold: Vec::new(),
         };
@@ -77,33 +74,22 @@ impl Broker {
         });
     }
 
-    /// Changes from fetches to streams when the plan says so, as in an upgrade.
-    pub(super) fn follow_level(&mut self, now: Moment) {
-        if !self.streams && self.plan.streams_from <= now.mono {
-            self.streams = true;
-            self.fetched.values_mut().for_each(|it| it.clear());
-            for (_, fetcher) in self.fetchers.iter() {
-                fetcher.lock().disconnected(now.mono);
-            }
-        }
-    }
-
     /// The topic has one class of durability, so each leader has one fetcher.
     pub(super) fn fetcher_of(&self, leader: BrokerId) -> Option<FetcherKey> {
         let mut keys = self.fetchers.iter().map(|(key, _)| key);
-        keys.find(|key| key.0 == leader)
+        keys.find(|key| key.leader == leader)
     }
 
     /// Tells a leader what is new, over a new stream if necessary.
     pub(super) fn confirm(&mut self, key: FetcherKey, now: Moment, out: &mut Outbox) {
         let options = self.fetch_options();
         let mut fetcher = self.fetchers.get(key).expect("it exists").lock();
-        let mut send = |request| out.requests.push((key.0, Purpose::Stream, request));
-        if !self.connected.contains(&key.0) {
+        let mut send = |request| out.requests.push((key.leader, Purpose::Stream, request));
+        if !self.connected.contains(&key.leader) {
             if !self.may_copy() || !fetcher.may_connect(now.mono) {
                 return;
             }
-            self.connected.insert(key.0);
+            self.connected.insert(key.leader);
             send(Request::Open(fetcher.open_stream(&options, key)));
         }
         let position = |id: &(_, i32), epoch| self.partition(id.1)?.fetch_position(epoch);
@@ -111,10 +97,5 @@ impl Broker {
         if !messages.is_empty() {
             send(Request::Confirm(messages));
         }
-    }
-
-    pub(super) fn streamed_work(&mut self, key: FetcherKey, now: Moment) -> Option<Vec<Work>> {
-        let work = self.fetchers.get(key)?.lock().take_work(now.mono);
-        Some(work).filter(|work| !work.is_empty())
     }
 }

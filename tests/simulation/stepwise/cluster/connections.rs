@@ -107,9 +107,6 @@ impl Cluster {
             Request::Confirm(messages) => self.with_broker(to, |broker, _, _| {
                 broker.confirmed(connection, messages);
             }),
-            Request::Fetch(request) => self.with_broker(to, |broker, now, out| {
-                broker.fetch(call, from, purpose, request, now, out);
-            }),
             request => {
                 if let Request::Register(request) = &request {
                     self.count_unclean(from, request);
@@ -209,7 +206,7 @@ impl Cluster {
             matches!(response, Response::AlterPartition(_)) && self.node(caller.0).isr_call != call;
         self.with_broker(caller.0, |broker, now, _| {
             if !is_given_up {
-                broker.answered((called.0, purpose, 0), response, now);
+                broker.answered(called.0, response, now);
             }
         })
     }

@@ -310,7 +310,7 @@ impl Cluster {
                 }
                 if self.is_current(caller) {
                     self.with_broker(caller.0, |broker, now, _| {
-                        broker.disconnected((called.0, purpose, 0), now);
+                        broker.disconnected(called.0, purpose, now);
                     })?;
                 }
             }
