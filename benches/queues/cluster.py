@@ -114,8 +114,8 @@ def queue(run: Run, cluster: Cluster, partitions: int, command: list[str]) -> It
     jobs = Queue(run, cluster)
     jobs.klamm(f"topic create @ --partitions {partitions} --replication-factor 3")
     jobs.klamm(
-        "config alter --group @ -a share.delivery.order=key -a share.auto.offset.reset=earliest"
-        f" -a share.record.lock.duration.ms={LOCK_SECONDS}s"
+        "config alter --group @ --config share.delivery.order=key --config share.auto.offset.reset=earliest"
+        f" --config share.record.lock.duration.ms={LOCK_SECONDS}s"
     )
     with ExitStack() as workers:
         for _ in range(WORKERS):

@@ -70,7 +70,7 @@ P50_MS, P99_MS = Figure("p50_ms", "p50 ms"), Figure("p99_ms", "p99 ms")
 
 # Kafka maps index files of 10 MiB, and the first write to each makes the kernel read ahead in it.
 # With many new partitions, Kafka would do little else.
-SMALL_INDEXES = "--topic-config segment.index.bytes=65536"
+SMALL_INDEXES = "--config segment.index.bytes=65536"
 SMALL = f"produce --connections 4 --partitions 64 {SMALL_INDEXES}"
 MEDIUM = f"{SMALL} --records 16 --record-size 1KiB"
 LARGE = "produce --connections 4 --partitions 4 --records 256 --record-size 1KiB"
@@ -242,7 +242,7 @@ SINGLE = (
     ),
 )
 
-THREE_REPLICAS = "--replication-factor 3 --topic-config min.insync.replicas=2"
+THREE_REPLICAS = "--replication-factor 3 --config min.insync.replicas=2"
 REPLICATED = tuple(Column(name, name, THREE_REPLICAS) for name in ("kafka", "klamm", "floor"))
 # `flush=auto` would wait for the disk with one replica.
 IN_SYNC = Column("klamm", "klamm", f"{THREE_REPLICAS} --flush default")

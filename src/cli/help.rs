@@ -45,8 +45,11 @@ pub fn grouped(command: Command) -> Command {
         "cluster" => OF_CLUSTER,
         _ => return command,
     };
-    let shown = || command.get_subcommands().filter(|it| !it.is_hide_set());
-    let width = shown().map(|it| it.get_name().len()).max().unwrap_or(0);
+    let width = command
+        .get_subcommands()
+        .map(|it| it.get_name().len())
+        .max()
+        .unwrap_or(0);
     let styles = command.get_styles();
     let (heading, literal) = (styles.get_header(), styles.get_literal());
     let (mut list, mut count) = (String::new(), 0);
@@ -65,7 +68,11 @@ pub fn grouped(command: Command) -> Command {
         }
         list.push('\n');
     }
-    debug_assert_eq!(count, shown().count(), "each command needs a group");
+    debug_assert_eq!(
+        count,
+        command.get_subcommands().count(),
+        "each command needs a group"
+    );
     let template = format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}{heading}Options:{heading:#}\n{{options}}{{after-help}}"
     );
@@ -117,8 +124,6 @@ mod tests {
                     option.get_visible_aliases().unwrap_or_default().is_empty(),
                     "{path} --{name}"
                 );
-                let earlier = ["plan", "throttle", "add-config", "topic-config"];
-                assert!(!earlier.contains(&name), "{path} --{name}");
             }
         });
     }

@@ -70,12 +70,11 @@ pub fn warn_of(racks: &RackLoss) {
     }
 }
 
-/// Warns if moves lower the default of `min.insync.replicas`, which follows the number of replicas from
-/// level 2 of `klamm.version` on.
-pub async fn warn_of_lower_min_isr(client: &Client, level: i16, moves: &[Planned]) -> Result {
+/// Warns if moves lower the default of `min.insync.replicas`, which follows the number of replicas in klamm.
+pub async fn warn_of_lower_min_isr(client: &Client, is_klamm: bool, moves: &[Planned]) -> Result {
     let is_lowered = |planned: &&Planned| {
         let [before, after] = [&planned.replicas_before, &planned.replicas].map(Vec::len);
-        level >= 2 && MinIsr::Derived.required(after) < MinIsr::Derived.required(before)
+        is_klamm && MinIsr::Derived.required(after) < MinIsr::Derived.required(before)
     };
     let lowered = moves.iter().filter(is_lowered);
     let mut topics: BTreeSet<&str> = lowered.map(|it| it.topic.as_str()).collect();
@@ -145,23 +144,15 @@ pub async fn cancel_and_tell(
     })
 }
 
-/// The topics whose `min.insync.replicas` is 1 by default, before they get more replicas. From level 2
-/// of `klamm.version` on, that default follows their number.
+/// The topics whose `min.insync.replicas` is 1 by default, before they get more replicas. In klamm,
+/// that default follows their number.
 pub struct DerivedMinIsr(Vec<String>);
 
 impl DerivedMinIsr {
-    /// `None` if the cluster does not derive the value.
-    pub async fn of(
-        client: &Client,
-        level: i16,
-        topics: impl Iterator<Item = &str>,
-    ) -> Result<Option<Self>> {
-        if level < 2 {
-            return Ok(None);
-        }
+    pub async fn of(client: &Client, topics: impl Iterator<Item = &str>) -> Result<Self> {
         let mut values = client.describe_key(MIN_INSYNC_REPLICAS, topics).await?;
         values.retain(|_, entry| entry.source == ConfigSource::Default && is_one_by_default(entry));
-        Ok(Some(Self(values.into_keys().collect())))
+        Ok(Self(values.into_keys().collect()))
     }
 
     /// The topics whose value has risen from 1 to 2 since.
@@ -174,8 +165,8 @@ impl DerivedMinIsr {
     }
 }
 
-/// Sets `min.insync.replicas=2` for topics that have no value of their own, if the default is 1. An
-/// older cluster stores this default at its first start, so its source does not say whether a user has
+/// Sets `min.insync.replicas=2` for topics that have no value of their own, if the default is 1.
+/// Kafka stores this default at its first start, so its source does not say whether a user has
 /// chosen it. Returns the topics.
 pub async fn require_two(client: &Client, names: &BTreeSet<&str>) -> Result<Vec<String>> {
     let values = client

@@ -38,8 +38,7 @@ const OPTIONS_TEXT: &str = "\
 const COMMON_TEXT: &str = "\
 Topics, groups and transactional ids are arguments. The options of Kafka's tools do the same: `--topic orders`, `--group billing`.
 
-These spellings keep working, but the help does not show them: `--plan` for `--dry-run`, `--throttle` for `--rate`, `--add-config` and
-`--topic-config` for `--config`, `topic restore --replicas`, `cluster bucket` and `cluster recover --from-bucket`.
+`config alter` also takes Kafka's `--add-config` for `--config`, and `topic restore` takes `--replicas` for `--replication-factor`.
 
 Options that at least three commands of a group share are described at the start of the group.
 
@@ -111,7 +110,7 @@ fn section(text: &mut String, command: &Command, depth: usize, shared: &[String]
     let _ = writeln!(text, "{}.", cell(about.trim_end_matches('.')));
     let inner: Vec<&Command> = command
         .get_subcommands()
-        .filter(|command| command.get_name() != "help" && !command.is_hide_set())
+        .filter(|command| command.get_name() != "help")
         .collect();
     if inner.is_empty() {
         let _ = writeln!(text, "\n```text\n{}\n```", usage(command));

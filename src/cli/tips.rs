@@ -1,4 +1,4 @@
-//! Tips for errors about logins, TLS, missing rights and older nodes.
+//! Tips for errors about logins, TLS and missing rights.
 
 use std::sync::OnceLock;
 
@@ -22,8 +22,6 @@ const ANONYMOUS: &str = "ANONYMOUS";
 
 /// Stands for the user of a token, which only the broker reads.
 pub const UNKNOWN_USER: &str = "USER";
-
-const UPGRADE: &str = "this command needs a current release of klamm: upgrade all nodes first";
 
 pub fn remember_command(matches: &clap::ArgMatches) {
     let mut words = Vec::new();
@@ -63,15 +61,6 @@ pub fn describe_all_topics() -> String {
 
 fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
     match error {
-        ClientError::Refused {
-            code: ErrorCode::UnsupportedVersion,
-            ..
-        } if moves_or_votes(command) => Some(UPGRADE.into()),
-        // A node closes the connection on a request that it does not know.
-        ClientError::Closed {
-            api: Some("Balance" | "AlterVoter"),
-            ..
-        } => Some(format!("the node has stopped or is older; {UPGRADE}")),
         ClientError::Refused {
             code: ErrorCode::SaslAuthenticationFailed,
             ..
@@ -302,7 +291,7 @@ fn on_group(command: &str) -> &'static str {
     }
 }
 
-/// Whether the command moves replicas, leads or votes. Older nodes cannot do that.
+/// Whether the command moves replicas, leads or votes.
 fn moves_or_votes(command: &str) -> bool {
     let moving = [
         "cluster rebalance",

@@ -15,7 +15,6 @@ use super::log_dirs::{Dir, dirs_of};
 use super::reassignments::Reassignment;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TopicPartition};
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::tasks::join_all;
 use klamm_network::connection::ClientError;
 use klamm_protocol::balance::{
@@ -44,8 +43,7 @@ impl Client {
         request: &BalanceRequest,
     ) -> Result<BalanceResponse, ClientError> {
         let connection = self.any().await?;
-        let features = &connection.versions().supported_features;
-        if !features.contains_key(KLAMM_VERSION) {
+        if !connection.versions().is_klamm() {
             let why = Some("the broker is Kafka, or an older klamm");
             let code = ErrorCode::UnsupportedVersion;
             return Err(ClientError::refused_with(SUBJECT, code, why));

@@ -11,7 +11,6 @@ use crate::times::shown;
 use crate::words::{plural, span};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, TimestampMs};
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::ClientError;
 use klamm_protocol::backup::{
     Action, ListBackupsRequest, ListBackupsResponse, Outcome, RunBackupRequest,
@@ -55,9 +54,6 @@ pub struct Backup {
     pub is_temporary: bool,
     /// How long a deletion can be undone; 0 if the last records of a deleted topic would be lost.
     pub undo_seconds: f64,
-    /// Whether all nodes know restore points.
-    #[serde(skip)]
-    pub has_points: bool,
     pub nodes: Vec<BackupNode>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topics: Option<Vec<BackupTopic>>,
@@ -121,7 +117,6 @@ impl Backup {
             newer_backup: Some(described.newer_ms).filter(|time| *time > 0),
             is_temporary: described.is_temporary,
             undo_seconds: seconds(described.undo_ms),
-            has_points: described.has_points,
             nodes: nodes.collect(),
             topics: has_topics.then(|| topics.collect()),
             owners: described.owners,
@@ -181,24 +176,15 @@ fn summary(described: &DescribeBucketResponse) -> String {
     }
     let age = span(described.age_ms as f64 / 1000.0);
     let mut text = match (described.is_owner, described.age_ms) {
-        (false, 0) => "The cluster uploads nothing".to_owned(),
-        (false, _) if described.has_points => "The cluster uploads nothing".to_owned(),
-        (true, 0) if described.has_points => format!(
+        (false, _) => "The cluster uploads nothing".to_owned(),
+        (true, 0) => format!(
             "Nothing has changed since the restore point of {}",
             shown(described.point_ms)
         ),
-        (true, _) if described.has_points && described.complete_ms == 0 => {
-            "No complete restore point is known".to_owned()
-        }
-        (true, _) if described.has_points => {
+        (true, _) if described.complete_ms == 0 => "No complete restore point is known".to_owned(),
+        (true, _) => {
             format!("The newest complete restore point is {age} old")
         }
-        (false, _) => {
-            format!("The cluster uploads nothing; the oldest record without a backup is {age} old")
-        }
-        (true, 0) if described.complete_ms > 0 => "No record waits for its backup".to_owned(),
-        (true, 0) => "No record of the partitions that answer waits for its backup".to_owned(),
-        (true, _) => format!("The oldest record without a backup is {age} old"),
     };
     if let Some(obstacle) = described.obstacle.as_ref().filter(|_| described.is_owner) {
         text += &format!("; {obstacle}");
@@ -221,8 +207,7 @@ impl Client {
         };
         self.retrying(async || {
             let connection = self.any().await?;
-            let levels = connection.versions().supported_features.get(KLAMM_VERSION);
-            if levels.is_none_or(|it| it.max < 2) {
+            if !connection.versions().is_klamm() {
                 return Ok(None);
             }
             let response = connection.send_version(&request, VERSION).await?;

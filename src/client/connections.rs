@@ -5,10 +5,9 @@ use kafka_protocol::error::ParseResponseErrorCode;
 
 use crate::Client;
 use klamm_base::ids::BrokerId;
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::open_connections::OpenConnections;
 use klamm_network::connection::ClientError;
-use klamm_protocol::connections::{DescribeConnectionsRequest, DescribedConnection, SINCE_LEVEL};
+use klamm_protocol::connections::{DescribeConnectionsRequest, DescribedConnection};
 use klamm_protocol::peer::VERSION;
 
 impl Client {
@@ -19,8 +18,7 @@ impl Client {
     ) -> BoxFuture<'_, Result<Option<OpenConnections>, ClientError>> {
         Box::pin(async move {
             let broker = self.broker(node).await?;
-            let levels = broker.versions().supported_features.get(KLAMM_VERSION);
-            if levels.is_none_or(|it| it.max < SINCE_LEVEL) {
+            if !broker.versions().is_klamm() {
                 return Ok(None);
             }
             let response = broker

@@ -15,7 +15,6 @@ use klamm_protocol::events::{DescribeEventsRequest, DescribeEventsResponse, LIMI
 
 impl NodeResponse for DescribeEventsResponse {
     const SUBJECT: &str = "the events";
-    const LEVEL: i16 = 0;
     const PATIENCE: Duration = Duration::from_secs(3);
 
     fn sender(&self) -> (&str, BrokerId) {

@@ -10,7 +10,6 @@ use crate::Client;
 use crate::status::facts::waiting_nodes;
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::{Address, ClientError, Connection};
 use klamm_protocol::ApiRequest;
 use klamm_protocol::peer::VERSION;
@@ -25,8 +24,6 @@ const CONNECTING: Duration = Duration::from_secs(3);
 pub trait NodeResponse {
     /// What an error is about.
     const SUBJECT: &str;
-    /// The level of `klamm.version` that a node must support.
-    const LEVEL: i16;
     /// Longest time to wait for it.
     const PATIENCE: Duration;
 
@@ -142,8 +139,7 @@ pub async fn ask_node<R: ApiRequest<Response: NodeResponse>>(
     connection: &Connection,
     request: &R,
 ) -> Result<R::Response, Gap> {
-    let levels = connection.versions().supported_features.get(KLAMM_VERSION);
-    if levels.is_none_or(|it| it.max < R::Response::LEVEL) {
+    if !connection.versions().is_klamm() {
         return Err(Gap::Older);
     }
     let response = timeout(

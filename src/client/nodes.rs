@@ -6,7 +6,6 @@ use tokio::time::timeout;
 
 use super::cluster::Client;
 use klamm_base::ErrorCode;
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::{Address, ClientError};
 use klamm_protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
 use klamm_protocol::peer::VERSION;
@@ -37,8 +36,7 @@ impl Client {
     pub async fn describe_node(&self, address: &Address) -> Answer {
         let asking = async {
             let connection = self.open_unshared(address).await?;
-            let features = &connection.versions().supported_features;
-            if !features.contains_key(KLAMM_VERSION) {
+            if !connection.versions().is_klamm() {
                 return Some(Answer::Broker);
             }
             let response = connection.send_version(&DescribeNodeRequest {}, VERSION);
@@ -56,8 +54,7 @@ impl Client {
 
     async fn try_hides_topics(&self) -> Result<bool, ClientError> {
         let connection = self.any().await?;
-        let features = &connection.versions().supported_features;
-        if !features.contains_key(KLAMM_VERSION) {
+        if !connection.versions().is_klamm() {
             return Ok(false);
         }
         let node = connection

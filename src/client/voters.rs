@@ -8,7 +8,6 @@ use super::cluster::Client;
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Voting;
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::ClientError;
 use klamm_protocol::peer::VERSION;
 use klamm_protocol::voters::{AlterVoterRequest, AlterVoterResponse};
@@ -33,8 +32,7 @@ impl Client {
             ClientError::refused_with(format!("the vote of node {node_id}"), code, why)
         };
         let connection = self.any().await?;
-        let features = &connection.versions().supported_features;
-        if !features.contains_key(KLAMM_VERSION) {
+        if !connection.versions().is_klamm() {
             let why = "the broker is Kafka, or an older klamm";
             return Err(refused(ErrorCode::UnsupportedVersion, Some(why)));
         }

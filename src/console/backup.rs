@@ -26,7 +26,7 @@ pub async fn get(_: Arc<Console>, request: Request) -> Result<Response, Error> {
     let lent = request.caller.lend_client();
     let backup = lent.client.backup(false).await?;
     let (mut contents, mut failure) = (None, None);
-    if backup.as_ref().is_some_and(|backup| backup.has_points) {
+    if backup.is_some() {
         // The state of the backup may say why its bucket cannot be read.
         match lent.client.list_backups().await {
             Ok(listed) => contents = Some(listed),

@@ -19,7 +19,7 @@ pub fn note_registration(
     broker: &BrokerRegistration,
 ) -> Option<MetadataRecord> {
     let is_new = draft.broker(broker.id).is_none() && broker.holds_partitions();
-    if !is_new || draft.klamm_version() < 1 || draft.topics().partition_count() == 0 {
+    if !is_new || draft.topics().partition_count() == 0 {
         return None;
     }
     state_record(draft, |state| state.newcomers.extend([broker.id]))

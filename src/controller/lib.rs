@@ -16,7 +16,6 @@ pub mod balance;
 mod balance_notes;
 mod brokers;
 mod cluster;
-mod config_levels;
 mod decision;
 mod events;
 mod links;
@@ -46,7 +45,7 @@ pub use topics::coordinator_topics::check_deletion as check_coordinator_topic_de
 use self::access::token_index::TokenIndex;
 use brokers::flapping::Failures;
 use brokers::heartbeat_manager::BrokerHeartbeatManager;
-use cluster::own_level::higher_level;
+use cluster::own_level::{higher_level, level_record};
 use cluster::voters::VoterNews;
 use events::Circumstances;
 use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
@@ -320,7 +319,7 @@ impl Controller {
             records = self.advance_moves(draft, now);
         } else if self.next_raise.take_if(|at| *at <= now).is_some() {
             records = match higher_level(draft) {
-                Some(level) => self.level_records(draft, level),
+                Some(level) => vec![level_record(level)],
                 None => {
                     self.because(
                         "the cluster now has enough nodes for more replicas of its internal topics",

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use klamm_base::audit::AuditLog;
-use klamm_base::audit::topic::{AUDIT, SINCE_LEVEL, is_taken};
+use klamm_base::audit::topic::{AUDIT, is_taken};
 use klamm_base::concerns::Concern;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::ResourceType;
@@ -222,9 +222,6 @@ impl Audit {
     }
 
     async fn prepare_topic(&self) -> Result<(), String> {
-        if self.broker.metadata.image().klamm_version() < SINCE_LEVEL {
-            return Err("not all nodes are upgraded".into());
-        }
         if self.broker.metadata.image().topic(AUDIT).is_none() {
             let created = self.broker.create_audit_topic().await;
             created.map_err(|error| format!("its topic cannot be created: {error}"))?;

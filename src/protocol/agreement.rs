@@ -1,4 +1,4 @@
-//! Messages with which nodes compare what they know. All need level 1 of `klamm.version`.
+//! Messages with which nodes compare what they know.
 
 use kafka_protocol::protocol::StrBytes;
 

@@ -1,6 +1,5 @@
 //! The messages about restore points (decision 0061). The controller's node sends BackupStep to all nodes.
-//! klamm's commands send ListBackups and RunBackup to any node. ApiVersions lists none of them, and all need
-//! level 3 of `klamm.version`.
+//! klamm's commands send ListBackups and RunBackup to any node. ApiVersions lists none of them.
 
 use bytes::Bytes;
 use uuid::Uuid;
@@ -83,7 +82,7 @@ fields! {
         /// The name of the oldest restore point that is kept; empty if there is none.
         oldest: String,
         obstacle: Option<String>,
-        /// The name of the newest snapshot, and the URL of the bucket that has it. Release 0.5 sends neither.
+        /// The name of the newest snapshot, and the URL of the bucket that has it.
         [tag 0] newest: String,
         [tag 1] url: String,
     }

@@ -1,5 +1,5 @@
 //! Balance: klamm's commands plan moves, cancel them, drain and empty nodes, and ask for the progress.
-//! ApiVersions does not list it. It needs level 1 of `klamm.version`.
+//! ApiVersions does not list it.
 //!
 //! Every request may be repeated without harm.
 
@@ -18,8 +18,7 @@ pub enum Action {
     Describe = 0,
     /// Queues `moves`. Skips partitions that have changed since the plan.
     Rebalance = 1,
-    /// Replaces the moves of the partitions with `moves`: all of them, or none. Before level 2, they all
-    /// start at once.
+    /// Replaces the moves of the partitions with `moves`: all of them, or none.
     Reassign = 2,
     /// Like `Rebalance`, for the automatic balancing. Only nodes may send it.
     Share = 3,
@@ -27,7 +26,7 @@ pub enum Action {
     Cancel = 4,
     Drain = 5,
     Resume = 6,
-    /// Marks `nodes` as leaving. This and the following actions need level 2.
+    /// Marks `nodes` as leaving.
     Leave = 7,
     /// Ends the leaving of `nodes`, and restores the replicas that are moving away from them.
     Stay = 8,
@@ -47,15 +46,6 @@ impl Action {
             Remove, Replicate,
         ];
         all.into_iter().find(|action| *action as i8 == code)
-    }
-
-    /// The level of `klamm.version` that the action needs.
-    pub fn level(self) -> i16 {
-        if (self as i8) < Self::Leave as i8 {
-            1
-        } else {
-            2
-        }
     }
 }
 
@@ -120,7 +110,7 @@ fields! {
         awaited: Vec<i32>,
         /// The number of moves that `Cancel` or `Stay` has ended.
         cancelled: i32,
-        /// The cluster's level of `klamm.version`.
+        /// The cluster's level of `klamm.version`, which the commands of release 0.6 read.
         [tag 0] level: i16 = 1,
         [tag 1] waiting: Vec<WaitingMove>,
         /// The topic of the schema registry, if the cluster chooses its number of replicas.

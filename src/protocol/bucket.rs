@@ -1,6 +1,5 @@
 //! The messages about the bucket. klamm's commands send DescribeBucket and TakeBucket to any node. Nodes
-//! send ChangeBucket to the controller. ApiVersions lists none of them, and changes need level 2 of
-//! `klamm.version`.
+//! send ChangeBucket to the controller. ApiVersions lists none of them.
 
 use bytes::Bytes;
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
@@ -44,7 +43,7 @@ fields! {
         deleted_ms: i64,
         /// Deleted topics that have no objects any more.
         emptied: Vec<Uuid>,
-        /// Deleted topics that are about to be erased. Needs level 4, like the next field.
+        /// Deleted topics that are about to be erased.
         [tag 0] purged: Vec<Uuid>,
         [tag 1] whole: Vec<WholePartition>,
     }
@@ -85,8 +84,7 @@ fields! {
         owners: Vec<String>,
         is_owner: bool,
         interval_ms: i64,
-        /// Of the newest complete restore point; 0 if nothing has changed since then. Before level 3 of
-        /// `klamm.version`, the highest one of all topics.
+        /// Of the newest complete restore point; 0 if nothing has changed since then.
         age_ms: i64,
         /// The time before which all acknowledged records have a backup; 0 if that is unknown.
         complete_ms: i64,
@@ -96,7 +94,7 @@ fields! {
         topics_without_backup: i32,
         nodes: Vec<NodeAtBucket>,
         topics: Vec<UploadedTopic>,
-        /// Whether the cluster takes restore points.
+        /// Always true. The commands and the console of release 0.6 read it.
         [tag 0] has_points: bool,
         /// The time of the newest one that was found complete in the bucket; 0 if none is known.
         [tag 1] point_ms: i64,

@@ -5,9 +5,6 @@ use kafka_protocol::protocol::StrBytes;
 use super::fields::{api, fields};
 use klamm_base::open_connections::OpenConnection;
 
-/// The level of `klamm.version` that has this request.
-pub const SINCE_LEVEL: i16 = 4;
-
 fields! {
     /// See [`OpenConnection`].
     DescribedConnection {

@@ -1,13 +1,10 @@
 //! DescribeProblems, with which `klamm doctor` asks a node, and FindUnread, with which the coordinator of
-//! groups asks the leaders of their partitions. Nodes that support level 3 of `klamm.version` answer both.
+//! groups asks the leaders of their partitions.
 
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 
 use super::fields::{ByTopic, api, fields};
-
-/// The level of `klamm.version` that has these messages.
-pub const SINCE_LEVEL: i16 = 3;
 
 fields! {
     DescribeProblemsRequest {
@@ -60,7 +57,6 @@ fields! {
         partition: i32,
         /// Ascending.
         offsets: Vec<i64>,
-        /// The tagged fields need level 4.
         [tag 0] wants_readers: bool,
         /// The leader loads the partition for each of them.
         [tag 1] share_groups: Vec<StrBytes>,

@@ -32,7 +32,6 @@ fields! {
         has_more: bool,
     }
 
-    /// Needs level 1 of `klamm.version`.
     CopyEventsRequest {
         events: Vec<Bytes>,
     }

@@ -1,5 +1,4 @@
-//! The messages between nodes that the schema registry, the REST proxy and the console need. They exist
-//! from level 1 of `klamm.version` on.
+//! The messages between nodes that the schema registry, the REST proxy and the console need.
 
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
@@ -16,7 +15,7 @@ fields! {
         peer: StrBytes,
         /// The name of its principal; null if it is anonymous.
         user: Option<StrBytes>,
-        /// The groups in its token. Nodes accept none before level 4.
+        /// The groups in its token.
         [tag 0] groups: Vec<StrBytes> = Vec::new(),
     }
 }

@@ -5,9 +5,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::fields::{api, fields};
 
-/// The level of `klamm.version` that has these messages, and the counts of unaccepted records.
-pub const SINCE_LEVEL: i16 = 4;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum JobState {

@@ -1,6 +1,5 @@
 //! The messages about links. klamm's commands send AlterLinks and DescribeLinks to any node, which asks the
-//! source itself. Nodes send ChangeLinks to the controller. ApiVersions lists none of them, and changes need
-//! level 2 of `klamm.version`.
+//! source itself. Nodes send ChangeLinks to the controller. ApiVersions lists none of them.
 
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
@@ -37,7 +36,7 @@ pub enum Action {
     CompletePromotion = 7,
     /// From the leader of stopped partitions. Only for ChangeLinks.
     StoreStops = 8,
-    /// Replaces topics with new mirrors. It needs level 3.
+    /// Replaces topics with new mirrors.
     Recopy = 9,
 }
 

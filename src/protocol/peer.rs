@@ -88,7 +88,7 @@ fields! {
         [tag 1] error_message: StrBytes,
         /// The leader of the metadata quorum, for a sender that has moved or does not seem to be a member.
         [tag 2] leader: Option<Member>,
-        /// The receiver applies `silence_limit_ms`. Releases up to 0.4 ignore it.
+        /// The receiver applies `silence_limit_ms`. A node of release 0.6 watches its end only if this is set.
         [tag 3] is_watched: bool,
     }
 }

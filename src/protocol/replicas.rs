@@ -1,6 +1,5 @@
-//! ReportReplicas: a broker tells the active controller about its logs. It needs level 1 of
-//! `klamm.version`, and travels as a [`ForwardRequest`](super::peer::ForwardRequest). Its tagged fields need
-//! level 3.
+//! ReportReplicas: a broker tells the active controller about its logs. It travels as a
+//! [`ForwardRequest`](super::peer::ForwardRequest).
 
 use kafka_protocol::messages::BrokerId;
 use uuid::Uuid;

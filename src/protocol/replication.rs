@@ -1,5 +1,4 @@
-//! The messages of a replication stream (decision 0052). Only nodes at level 2 of `klamm.version`
-//! understand them.
+//! The messages of a replication stream (decision 0052).
 //!
 //! After the handshake for [`Purpose::Stream`](super::peer::Purpose), both sides send frames without
 //! waiting for each other. A frame is one message: a byte for its kind, and fixed fields. The follower
@@ -51,7 +50,7 @@ pub struct Open {
     pub window: i32,
     /// The leader sends a message at least this often.
     pub heartbeat_ms: i32,
-    /// Which of the follower's `num.replica.fetchers` this is. Any but the first needs level 3 of `klamm.version`.
+    /// Which of the follower's `num.replica.fetchers` this is.
     pub fetcher: u8,
 }
 

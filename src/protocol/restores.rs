@@ -1,6 +1,6 @@
 //! The messages that restore a topic into the running cluster. klamm's commands send RestoreTopic and
 //! DescribeRestore to any node. Nodes send BeginRestore and ReportRestore to the controller. ApiVersions lists
-//! none of them, and all need level 3 of `klamm.version`.
+//! none of them.
 
 use uuid::Uuid;
 
@@ -41,7 +41,7 @@ fields! {
         /// They replace those of the backup.
         configs: Vec<Setting>,
         is_dry_run: bool,
-        /// All uploads, and not only a restore point. The tagged fields need level 4.
+        /// All uploads, and not only a restore point.
         [tag 0] is_latest: bool,
         /// Deletes the topic that has the name.
         [tag 1] replaces: bool,
@@ -67,8 +67,8 @@ fields! {
         expired_before_ms: Option<i64>,
         /// All records that were acknowledged before this time are restored; 0 if that is unknown.
         complete_ms: i64,
-        /// Only release 0.5 sets it, if it aborts transactions that were committed after the restore point.
-        has_later_commits: bool,
+        /// Always false.
+        reserved: bool,
         /// A partition is larger than `retention.bytes`.
         exceeds_retention_bytes: bool,
         /// The last times of other deleted topics with the same name.
@@ -128,7 +128,6 @@ fields! {
         replication_factor: i16,
         configs: Vec<Setting>,
         is_dry_run: bool,
-        /// The tagged fields need level 4.
         [tag 0] replaces: bool,
         [tag 1] accepts_missing: bool,
         /// The plan relies on what the metadata keeps of a deleted topic.

@@ -1,4 +1,4 @@
-//! A node tells the controller which ids its schema registry has seen. Needs level 2 of `klamm.version`.
+//! A node tells the controller which ids its schema registry has seen.
 
 use kafka_protocol::protocol::StrBytes;
 

@@ -4,9 +4,6 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::fields::{api, fields};
 
-/// The level of `klamm.version` that has this request.
-pub const SINCE_LEVEL: i16 = 4;
-
 fields! {
     DescribeSessionRequest {}
 

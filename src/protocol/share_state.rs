@@ -31,7 +31,7 @@ fields! {
         delivery_count: i16,
     }
 
-    /// What order by key and delivery times add to the state (decision 0068). Needs level 3 of `klamm.version`.
+    /// What order by key and delivery times add to the state (decision 0068).
     QueueState {
         /// Differs for each write.
         version: i64,
@@ -77,7 +77,7 @@ fields! {
         blocking_offset: Option<i64>,
     }
 
-    /// The records that have ended without being accepted, for one reason. Needs level 4 of `klamm.version`.
+    /// The records that have ended without being accepted, for one reason.
     Unaccepted {
         /// See [`Reason`].
         reason: i8,
@@ -128,7 +128,7 @@ impl StateBatch {
     /// On their way to the dead-letter topic (KIP-1191).
     pub const ARCHIVING: i8 = 3;
     pub const ARCHIVED: i8 = 4;
-    /// Like `ARCHIVING`, for records that an operator has skipped. This and the next need level 4.
+    /// Like `ARCHIVING`, for records that an operator has skipped.
     pub const SKIPPING: i8 = 5;
     /// Only among the open records: a scheduled record that was cancelled. It stays there as long as a new
     /// leader would find it in the schedule.

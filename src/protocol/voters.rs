@@ -1,5 +1,5 @@
 //! AlterVoter: an operator decides whether a node votes. AddRaftVoter and RemoveRaftVoter reach the
-//! controller in this form, too. Needs level 1 of `klamm.version`.
+//! controller in this form, too.
 
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;

@@ -16,7 +16,6 @@ use tokio::io::{BufReader, duplex};
 use crate::connection::Connection as Served;
 use crate::shared::Shared;
 use crate::stream::Stream;
-use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
 use klamm_base::tasks::spawn_isolated;
 use klamm_broker::api::session::{Origin, ProvenNode, Session};
@@ -39,13 +38,6 @@ impl Shared {
     ) -> Result<Connection, ClientError> {
         if to == self.broker.id {
             return self.pipe(origin, options).await;
-        }
-        if self.broker.metadata.image().klamm_version() < 1 {
-            return Err(ClientError::refused_with(
-                format!("node {to}"),
-                ErrorCode::UnsupportedVersion,
-                Some("this works when all nodes are upgraded"),
-            ));
         }
         // The cluster will soon know that the node is gone, so this is worth another attempt.
         let lost = |error| ClientError::Lost(Box::new(error));

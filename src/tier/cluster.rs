@@ -228,21 +228,16 @@ impl Tier {
             Arc::clone(&self.broker.metadata.image()),
         );
         let (last, is_compared) = self.with_snapshots(|it| (it.written.clone(), it.is_compared));
-        let interval = if self.has_points() {
-            SNAPSHOT_INTERVAL
-        } else {
-            SNAPSHOT_INTERVAL.min(self.interval())
-        };
         let is_due = |last: &Written| {
             last.image.offset() != image.offset()
-                && (now.since(last.at) >= interval
+                && (now.since(last.at) >= SNAPSHOT_INTERVAL
                     || (last.allowance.has_room(now)
                         && changes::matter_for_restore(&last.image, &image)))
         };
         if !is_compared || !last.as_ref().is_none_or(is_due) {
             return Ok(());
         }
-        if last.is_some_and(|last| now.since(last.at) < interval) {
+        if last.is_some_and(|last| now.since(last.at) < SNAPSHOT_INTERVAL) {
             self.with_snapshots(|it| it.written.iter_mut().for_each(|it| it.allowance.spend(now)));
         }
         self.write_metadata().await

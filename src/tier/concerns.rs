@@ -170,9 +170,6 @@ impl Tier {
         if self.is_temporary {
             return None;
         }
-        if !self.has_points() {
-            return self.late_upload(interval_ms);
-        }
         if !is_late(self.unconfirmed_ms(), interval_ms) {
             return None;
         }
@@ -193,35 +190,6 @@ impl Tier {
         Some(Concern {
             problem: format!("The backup has had no complete restore point for {} minutes: {why}.", age.ms / 60_000),
             advice: "`klamm backup now` names all partitions that are behind, and `klamm backup status` shows what waits. The first upload of existing records takes a while.".into(),
-        })
-    }
-
-    /// Until all nodes know restore points.
-    fn late_upload(&self, interval_ms: i64) -> Option<Concern> {
-        let (now, led) = (self.moment(), self.uploader.led.lock());
-        let oldest = led
-            .values()
-            .max_by_key(|led| led.age_ms(now))
-            .filter(|led| is_late(led.age_ms(now), interval_ms))?;
-        let state = &oldest.state;
-        let advice = if state.high_watermark < state.log_end
-            && state.waiting_bytes > 0
-            && state.stable_end == state.high_watermark
-        {
-            "Only records that all in-sync replicas have are uploaded. Check the partition's replicas, and the speed of uploads with `klamm backup status`."
-        } else if state.stable_end < state.high_watermark {
-            "Records after an open transaction are not uploaded; `klamm transaction find-hanging` finds one that hangs. Otherwise, check the speed of uploads with `klamm backup status`."
-        } else {
-            "The first upload of existing records takes a while. If `klamm backup status` shows no progress, check the network and remote.log.manager.copy.max.bytes.per.second."
-        };
-        Some(Concern {
-            problem: format!(
-                "On node {}, records of {} have had no backup for {} minutes.",
-                self.broker.id,
-                oldest.partition.name(),
-                oldest.age_ms(now) / 60_000
-            ),
-            advice: advice.into(),
         })
     }
 

@@ -74,12 +74,8 @@ impl Tier {
         let Some(claim) = image.own_claim().filter(|_| !deleted.is_empty()) else {
             return Ok(());
         };
-        let oldest_ms = if self.has_points() {
-            let oldest = self.with_catalog(|it| it.oldest_point(claim.token, expiry));
-            oldest.flatten().map_or(0, |it| it.time)
-        } else {
-            TimestampMs::MAX
-        };
+        let oldest = self.with_catalog(|it| it.oldest_point(claim.token, expiry));
+        let oldest_ms = oldest.flatten().map_or(0, |it| it.time);
         let newest = self.newest_known_point();
         let is_due = |id: TopicId, time: TimestampMs| {
             // The time of a deletion is noted a moment after it, and an idle cluster takes no further restore point.

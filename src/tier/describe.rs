@@ -32,10 +32,10 @@ impl Tier {
         }
         let is_surveyed = self.uploader.catch_up().await;
         let mut all = self.describe_here();
-        if !is_surveyed && all.has_points {
+        if !is_surveyed {
             self.doubt(&mut all);
         }
-        if !request.is_local && image.klamm_version() >= 2 {
+        if !request.is_local {
             let others = image
                 .brokers()
                 .values()
@@ -63,9 +63,7 @@ impl Tier {
 
     /// Some partitions could not be looked at, so they may have new records.
     fn doubt(&self, described: &mut DescribeBucketResponse) {
-        if !described.has_points {
-            described.complete_ms = 0;
-        } else if described.age_ms == 0 {
+        if described.age_ms == 0 {
             described.age_ms = self.unconfirmed_ms().max(1);
         }
     }
@@ -112,15 +110,13 @@ impl Tier {
         let topics = sums(topics.collect());
         let uploaded = led.values().filter(|led| led.state.config.is_uploaded());
         let unclaimed = match &ownership.standing {
-            Standing::Waiting => Some("the cluster has not claimed the bucket yet, which needs this version of klamm on all nodes".into()),
+            Standing::Waiting => Some("the cluster has not claimed the bucket yet".into()),
             _ => None,
         };
         let problem = self
             .obstacle()
             .map(|obstacle| obstacle.problem)
             .or(unclaimed);
-        let keeps_deleted = self.broker.metadata.image().klamm_version() >= 4
-            && ownership.standing == Standing::Owner;
         let mut described = DescribeBucketResponse {
             has_bucket: true,
             owners: ownership
@@ -144,20 +140,18 @@ impl Tier {
             topics,
             newer_ms: ownership.newer_ms.unwrap_or(0),
             is_temporary: self.is_temporary,
-            undo_ms: if keeps_deleted {
+            has_points: true,
+            undo_ms: if ownership.standing == Standing::Owner {
                 self.broker.config().bucket.delete_delay_ms
             } else {
                 0
             },
             ..DescribeBucketResponse::default()
         };
-        if self.is_temporary {
-            described.has_points = true;
-        } else if self.has_points() {
+        if !self.is_temporary {
             let age = self.age(&led, described.age_ms);
             (described.age_ms, described.complete_ms) = (age.ms, age.complete_ms);
             (described.point_ms, described.obstacle) = (age.point_ms, age.obstacle);
-            described.has_points = true;
         }
         described
     }

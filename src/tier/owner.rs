@@ -229,9 +229,8 @@ impl Tier {
             let objects = self.objects()?;
             let mut owners = owners_of(objects).await?;
             let image = Arc::clone(&self.broker.metadata.image());
-            let may_claim = self.is_controller()
-                && image.klamm_version() >= 2
-                && self.broker.peers.recall().objection().is_none();
+            let may_claim =
+                self.is_controller() && self.broker.peers.recall().objection().is_none();
             if may_claim && judge(&image, &owners) == Standing::Waiting {
                 let token = owners
                     .first()
@@ -337,12 +336,6 @@ impl Tier {
         }
         let failed =
             |error: StoreError| ApiError::new(ErrorCode::KafkaStorageError, error.to_string());
-        if self.broker.metadata.image().klamm_version() < 2 {
-            return Err(ApiError::new(
-                ErrorCode::UnsupportedVersion,
-                "some nodes have an older version of klamm",
-            ));
-        }
         let objects = self.objects().map_err(failed)?;
         let owners = owners_of(objects).await.map_err(failed)?;
         let standing = judge(&self.broker.metadata.image(), &owners);

@@ -159,7 +159,7 @@ fn a_newer_backup_stops_the_take_over_until_its_loss_is_accepted() {
     site.node.stop();
     new.at.fails(
         1,
-        "cluster bucket --take-over --yes",
+        "backup take-over --yes",
         &["newer backup", "--accept-loss"],
     );
     new.await_status("newer backup");

@@ -48,13 +48,13 @@ fn errors_of_the_store_are_explained_without_credentials() {
         .map(|it| format!("--set {it}"))
         .collect();
     let recover = format!(
-        "cluster recover --from-bucket s3://bucket/klamm --dry-run {}",
+        "backup restore --from-bucket s3://bucket/klamm --dry-run {}",
         options.join(" ")
     );
     site.at.fails(1, &recover, &["s3:ListBucket"]);
     for command in [
         &recover,
-        "cluster bucket",
+        "backup status",
         "config describe --broker 1 --all",
         "cluster events",
     ] {
@@ -89,7 +89,7 @@ fn a_wrong_url_is_refused_without_showing_its_password() {
             "absolute",
         ),
         (
-            &format!("cluster recover --dry-run --from-bucket s3://key:hunter2@bucket {endpoint}"),
+            &format!("backup restore --dry-run --from-bucket s3://key:hunter2@bucket {endpoint}"),
             "no user",
         ),
     ] {
@@ -106,7 +106,7 @@ fn two_clusters_do_not_share_a_prefix() {
     second.at.ok("topic create t");
     write(&mut second.client, "t", 0..1);
     second.await_status("a prefix of its own");
-    second.at.fails(1, "cluster bucket --take-over", &["--yes"]);
+    second.at.fails(1, "backup take-over", &["--yes"]);
     assert_eq!(directory.objects(""), [""; 0].map(PathBuf::from));
 }
 
@@ -165,5 +165,5 @@ fn a_node_without_the_key_has_no_thread_for_it_and_no_tiered_topics() {
         "topic create t --config remote.storage.enable=true",
         &["remote.log.storage.url"],
     );
-    site.at.fails(1, "cluster bucket", &["has no bucket"]);
+    site.at.fails(1, "backup status", &["has no bucket"]);
 }

@@ -196,7 +196,7 @@ impl Site {
     }
 
     fn bucket(&self) -> Value {
-        serde_json::from_str(&self.at.run("cluster bucket --output json").stdout).unwrap()
+        serde_json::from_str(&self.at.run("backup status --output json").stdout).unwrap()
     }
 
     fn await_status(&self, words: &str) -> String {

@@ -399,7 +399,7 @@ fn a_share_group_that_is_ahead_of_its_topic_skips_no_new_record() {
     backup_now(&site.at);
     site.node.kill();
     let (mut new, _) = restored(&site.at, &directory, "");
-    new.at.ok("cluster bucket --take-over --yes");
+    new.at.ok("backup take-over --yes");
     new.at.ok(&format!("topic alter jobs {RESUMED}"));
     new.client.produce("jobs", &[b"a", b"b", b"c"]);
     new.await_offset("jobs", EARLIEST_LOCAL, 4);
@@ -441,7 +441,7 @@ fn an_interrupted_restore_continues_without_the_objects_that_it_has() {
     };
     damage(&parts[2]);
     let recover = format!(
-        "cluster recover --from-bucket {} --data restored",
+        "backup restore --from-bucket {} --data restored",
         directory.url()
     );
     site.at.fails(1, &recover, &["damaged", "continues"]);

@@ -214,7 +214,7 @@ fn upload_read_and_restore(url: &str, keys: &[String]) {
     assert_eq!(client.delete_records("t", 600), Ok(600));
 
     let options: Vec<String> = keys.iter().map(|it| format!("--set {it}")).collect();
-    let recover = format!("cluster recover --from-bucket {url} {}", options.join(" "));
+    let recover = format!("backup restore --from-bucket {url} {}", options.join(" "));
     eventually("a complete backup", || {
         let report = at.run(&format!("{recover} --dry-run --output json"));
         let report: Value = serde_json::from_str(&report.stdout).ok()?;
@@ -236,7 +236,7 @@ fn upload_read_and_restore(url: &str, keys: &[String]) {
         eventually("the offset", || site.client.committed("g", "t").ok()),
         7
     );
-    site.at.ok("cluster bucket --take-over --yes");
+    site.at.ok("backup take-over --yes");
     write(&mut site.client, "t", 1200..1210);
     site.await_offset("t", EARLIEST_LOCAL, 1210);
     assert_reads(&mut site.client, "t", 1190..1210);

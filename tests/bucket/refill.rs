@@ -16,7 +16,7 @@ fn restored(mut site: Site, directory: &Directory, settings: &[&str]) -> (Site, 
     site.node.kill();
     let url = directory.url();
     site.at
-        .ok(&format!("cluster recover --from-bucket {url} --data new"));
+        .ok(&format!("backup restore --from-bucket {url} --data new"));
     let launch = Site::launch(&[directory.setting()], settings);
     let new = Site::of(launch.data(site.at.dir().join("new")).start());
     (new, site.at)
@@ -60,7 +60,7 @@ fn a_restored_node_downloads_before_the_take_over_and_then_needs_no_bucket() {
         assert_eq!(new.offset("t", 0), 0);
         assert_eq!(new.at.ok(&format!("consume outcomes {COMMITTED}")), "yes\n");
     });
-    new.at.ok("cluster bucket --take-over --yes");
+    new.at.ok("backup take-over --yes");
     switch_backup_off(&new.at, "t");
     new.await_offset("t", LAST_UPLOADED, -1);
     assert_reads(&mut new.client, "t", 0..100);
@@ -86,7 +86,7 @@ fn all_replicas_download_also_those_that_are_added_later() {
     ));
     at.ok("topic reassign t --replicas 1,2,3");
     cluster.wait_until_in_sync("t", 3);
-    at.ok("cluster bucket --take-over --yes");
+    at.ok("backup take-over --yes");
     write(&mut cluster.connect(0), "t", 100..105);
     await_offset(&mut cluster.connect(0), "t", LAST_UPLOADED, 104);
     at.fails(

@@ -33,7 +33,7 @@ fn await_dry_run(
 ) -> Value {
     eventually("the snapshot", || {
         let ran = at.run(&format!(
-            "cluster recover --from-bucket {} --dry-run --output json {options}",
+            "backup restore --from-bucket {} --dry-run --output json {options}",
             directory.url()
         ));
         serde_json::from_str(&ran.stdout).ok().filter(&is_there)
@@ -115,7 +115,7 @@ fn records_offsets_schemas_and_settings_come_back() {
     new.await_status("klamm backup take-over");
     assert_eq!(new.offset("tiered", EARLIEST_LOCAL), 42);
     assert_eq!(files(&directory.root()), before);
-    new.at.ok("cluster bucket --take-over --yes");
+    new.at.ok("backup take-over --yes");
     new.await_offset("tiered", EARLIEST_LOCAL, 80);
     assert_reads(&mut new.client, "tiered", 0..80);
 
@@ -132,10 +132,7 @@ fn a_deleted_topic_comes_back_with_the_time_before_its_deletion() {
     let report = await_snapshot(&site.at, &directory, |it| has_topic(it, "other"));
     site.client.delete_topic("t");
     await_snapshot(&site.at, &directory, |it| !has_topic(it, "t"));
-    let recover = format!(
-        "cluster recover --from-bucket {} --dry-run",
-        directory.url()
-    );
+    let recover = format!("backup restore --from-bucket {} --dry-run", directory.url());
     site.at
         .fails(1, &format!("{recover} --topics t"), &["--at"]);
     site.at.fails(
@@ -163,7 +160,7 @@ fn missing_objects_stop_the_restore_until_they_are_accepted() {
     site.node.kill();
     let part = directory.objects(".log").remove(0);
     fs::remove_file(&part).unwrap();
-    let recover = format!("cluster recover --from-bucket {}", directory.url());
+    let recover = format!("backup restore --from-bucket {}", directory.url());
     let name = part.file_name().unwrap().to_str().unwrap();
     site.at.fails(
         1,
@@ -289,7 +286,7 @@ fn a_secured_cluster_comes_back_secured_with_its_users_and_acls() {
     }
 
     at.ok(&format!(
-        "cluster recover --from-bucket {} --data restored",
+        "backup restore --from-bucket {} --data restored",
         directory.url()
     ));
     Served::refused(&at, &serve("--data restored"), &["more open"]);
@@ -307,19 +304,19 @@ fn a_secured_cluster_comes_back_secured_with_its_users_and_acls() {
         &format!("consume salaries --from-beginning -e {bob}"),
         &["salaries"],
     );
-    at.fails(1, &format!("cluster bucket {bob}"), &["not authorized"]);
+    at.fails(1, &format!("backup status {bob}"), &["not authorized"]);
     at.ok(&format!(
         "acl allow bob describe --cluster {admin} -b {}",
         node.address()
     ));
-    let shown = at.run(&format!("cluster bucket {bob}")).stdout;
+    let shown = at.run(&format!("backup status {bob}")).stdout;
     assert!(
         shown.contains("news") && !shown.contains("salaries"),
         "{shown}"
     );
     at.fails(
         1,
-        &format!("cluster bucket --take-over --yes {bob}"),
+        &format!("backup take-over --yes {bob}"),
         &["not authorized"],
     );
     at.ok(&format!(
@@ -329,7 +326,7 @@ fn a_secured_cluster_comes_back_secured_with_its_users_and_acls() {
     assert!(node.greeting.contains("these files have the password"));
 
     at.ok(&format!(
-        "cluster recover --from-bucket {} --data other",
+        "backup restore --from-bucket {} --data other",
         directory.url()
     ));
     at.file("new-secret", "0123456789abcdef".repeat(4));
@@ -361,7 +358,7 @@ fn topics_that_a_restore_leaves_out_can_be_restored_after_the_take_over() {
     );
     new.at
         .ok("config alter --broker-defaults --add-config remote.log.delete.delay.ms=0");
-    new.at.ok("cluster bucket --take-over --yes");
+    new.at.ok("backup take-over --yes");
     write(&mut new.client, "first", 1..2);
     await_snapshot(&site.at, &directory, |it| !has_topic(it, "later"));
     eventually("one restore point of each owner", || {
@@ -373,7 +370,7 @@ fn topics_that_a_restore_leaves_out_can_be_restored_after_the_take_over() {
             .then_some(())
     });
     let refused = new.at.run(&format!(
-        "cluster recover --from-bucket {} --dry-run --topics later",
+        "backup restore --from-bucket {} --dry-run --topics later",
         directory.url()
     ));
     let (_, time) = refused.stderr.split_once("former owner, add ").unwrap();
@@ -428,7 +425,7 @@ fn a_topic_whose_uploads_were_off_is_not_called_complete() {
         it["topics"][0]["is_uploaded"] == false
     });
     let text = site.at.ok(&format!(
-        "cluster recover --from-bucket {} --dry-run",
+        "backup restore --from-bucket {} --dry-run",
         directory.url()
     ));
     assert!(text.contains("except t, whose uploads were off"), "{text}");
@@ -537,7 +534,7 @@ fn the_advised_reset_of_a_group_skips_no_record() {
         .ok("group reset-offsets g --topic t --to-offset 2 --execute");
     await_snapshot(&site.at, &directory, |it| it["complete_to"].is_i64());
     let text = site.at.ok(&format!(
-        "cluster recover --from-bucket {} --data restored --latest",
+        "backup restore --from-bucket {} --data restored --latest",
         directory.url()
     ));
     let (_, advised) = text.split_once("`klamm group reset-offsets GROUP").unwrap();

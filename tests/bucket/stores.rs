@@ -38,7 +38,7 @@ fn parts(mock: &Mock) -> usize {
 fn recover(settings: &[String]) -> String {
     let (_, url) = settings[0].split_once('=').unwrap();
     format!(
-        "cluster recover --from-bucket {url} --set {}",
+        "backup restore --from-bucket {url} --set {}",
         settings.join(" --set ")
     )
 }
@@ -200,7 +200,7 @@ fn a_bucket_without_bulk_delete_can_be_taken_over() {
     site.at
         .ok(&format!("{} --data restored", recover(&mock.settings())));
     let restored = start_restored(&site.at, &mock.settings());
-    restored.at.ok("cluster bucket --take-over --yes");
+    restored.at.ok("backup take-over --yes");
     restored.node.wait_until_it_says("uploading to the bucket");
 }
 
@@ -292,7 +292,7 @@ fn with_own_certificate(host: &str, has_expired: bool, trusted: Trusted) -> Stri
     };
     at.file("trusted.pem", pem);
     let output = Command::new(env!("CARGO_BIN_EXE_klamm"))
-        .args("cluster recover --from-bucket s3://bucket/klamm --dry-run".split(' '))
+        .args("backup restore --from-bucket s3://bucket/klamm --dry-run".split(' '))
         .env_clear()
         .env("SSL_CERT_FILE", at.dir().join("trusted.pem"))
         .env("AWS_ENDPOINT_URL", format!("https://{}", mock.address()))

@@ -164,7 +164,7 @@ fn a_node_with_an_empty_disk_is_told_to_restore_and_hides_no_earlier_topic() {
     site.node.stop();
     let empty = Site::of(Site::launch(&[directory.setting()], &[]).start());
     empty.await_status("klamm backup restore");
-    empty.at.ok("cluster bucket --take-over --yes");
+    empty.at.ok("backup take-over --yes");
     let report = await_snapshot(&site.at, &directory, |it| !has_topic(it, "earlier"));
     assert_eq!(report["former_topics"], json!(["earlier"]));
     let (mut new, _) = restored(

@@ -10,7 +10,7 @@ fn topic_configuration_accepts_and_shows_units() {
     let node = TestNode::start(&[]);
     let at = Terminal::at(&node);
     at.ok("topic create orders");
-    at.ok("config alter --topic orders -a retention.ms=1h -a cleanup.policy=compact");
+    at.ok("config alter --topic orders --config retention.ms=1h --config cleanup.policy=compact");
     let set = at.json("config describe --topic orders");
     assert_eq!(
         (&set[0]["name"], &set[0]["value"]),
@@ -34,7 +34,7 @@ fn topic_configuration_accepts_and_shows_units() {
         (Some(1), &json!("delete")),
         "{set}"
     );
-    at.ok("config alter --topic orders -a retention.ms=5 --dry-run");
+    at.ok("config alter --topic orders --config retention.ms=5 --dry-run");
     assert_eq!(
         at.json("config describe --topic orders retention.ms")[0]["source"],
         "DEFAULT_CONFIG"
@@ -69,7 +69,7 @@ fn all_keys_are_shown_with_documentation() {
 fn brokers_are_configured_at_run_time() {
     let node = TestNode::start(&[]);
     let at = Terminal::at(&node);
-    at.ok("config alter --broker-defaults -a log.retention.bytes=1GiB");
+    at.ok("config alter --broker-defaults --config log.retention.bytes=1GiB");
     let entry = &at.json("config describe --broker 1 log.retention.bytes")[0];
     assert_eq!(
         (&entry["value"], &entry["source"]),
@@ -80,22 +80,22 @@ fn brokers_are_configured_at_run_time() {
     );
     at.fails(
         1,
-        "config alter --broker 1 -a num.partitions=3",
+        "config alter --broker 1 --config num.partitions=3",
         &["num.partitions"],
     );
     at.fails(
         1,
-        "config alter --broker-defaults -a log.retention.hours=3",
+        "config alter --broker-defaults --config log.retention.hours=3",
         &["tip: ", "log.retention.ms can be changed"],
     );
     at.fails(
         1,
-        "config alter --topic nothing -a retention.ms=3",
+        "config alter --topic nothing --config retention.ms=3",
         &["topic \"nothing\" does not exist"],
     );
     at.fails(
         2,
-        "config alter --topic orders -a retention.ms=soon",
+        "config alter --topic orders --config retention.ms=soon",
         &["retention.ms=soon"],
     );
 }

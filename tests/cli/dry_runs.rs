@@ -89,16 +89,14 @@ fn dry_runs_of_deletions_change_nothing() {
 }
 
 #[test]
-fn configs_have_one_option_and_its_earlier_name() {
+fn configs_have_one_option_and_kafkas_name_for_it() {
     let node = TestNode::start(&[]);
     let at = Terminal::at(&node);
     at.ok("topic create orders");
     for (days, line) in (2..).zip([
         "topic alter orders --config",
-        "topic alter orders --add-config",
         "config alter --topic orders --config",
         "config alter --topic orders --add-config",
-        "config alter --topic orders -a",
     ]) {
         at.ok(&format!("{line} retention.ms={days}d"));
         let described = at.ok("config describe --topic orders --output json");

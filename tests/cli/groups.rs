@@ -75,7 +75,7 @@ fn json_output_contains_the_requested_data() {
     }
     let export = "group reset-offsets billing --all-topics --to-current --export --output json";
     at.fails(2, export, &["--export prints CSV", "--output json"]);
-    at.ok("config alter --group billing -a consumer.session.timeout.ms=50000");
+    at.ok("config alter --group billing --config consumer.session.timeout.ms=50000");
     let described = at.ok("config describe --group billing");
     assert!(described.contains("50000"), "{described}");
 }

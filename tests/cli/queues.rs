@@ -13,8 +13,8 @@ fn a_worker_takes_only_the_records_that_it_prints() {
     let at = Terminal::at(&node);
     at.ok("topic create jobs");
     at.ok("topic create dlq.jobs -c errors.deadletterqueue.group.enable=true");
-    at.ok("config alter --group workers -a share.delivery.count.limit=2 \
-           -a errors.deadletterqueue.topic.name=dlq.jobs -a errors.deadletterqueue.copy.record.enable=true");
+    at.ok("config alter --group workers --config share.delivery.count.limit=2 \
+           --config errors.deadletterqueue.topic.name=dlq.jobs --config errors.deadletterqueue.copy.record.enable=true");
     at.ok_with("a\nb\nc\nd\n", "produce jobs");
     let work = |options: &str| at.ok(&format!("consume jobs --share-group workers {options}"));
     assert_eq!(work("--from-beginning -n 1"), "a\n");
@@ -50,7 +50,7 @@ fn a_worker_keeps_its_locks_while_its_reader_is_slow() {
     let node = TestNode::start(&["group.share.min.record.lock.duration.ms=1000"]);
     let at = Terminal::at(&node);
     at.ok("topic create jobs");
-    at.ok("config alter --group workers -a share.record.lock.duration.ms=3000");
+    at.ok("config alter --group workers --config share.record.lock.duration.ms=3000");
     // More than a pipe holds.
     at.ok_with(&format!("{:0>2000}\n", 1).repeat(100), "produce jobs");
     let mut worker = Command::new(env!("CARGO_BIN_EXE_klamm"))
@@ -76,7 +76,7 @@ fn reset_to_the_current_offsets_repeats_no_finished_job() {
     let node = TestNode::start(&[]);
     let at = Terminal::at(&node);
     at.ok("topic create jobs");
-    at.ok("config alter --group workers -a share.retry.backoff.ms=600000");
+    at.ok("config alter --group workers --config share.retry.backoff.ms=600000");
     at.ok_with("a\nb\n", "produce jobs");
     let work = |options: &str| at.ok(&format!("consume jobs --share-group workers {options}"));
     assert_eq!(work("--from-beginning -n 1 --release"), "a\n");
@@ -92,8 +92,8 @@ fn redrive_keeps_the_headers_that_the_broker_does_not_write() {
     at.ok("topic create jobs");
     at.ok("topic create dlq.jobs -c errors.deadletterqueue.group.enable=true");
     at.ok(
-        "config alter --group workers -a errors.deadletterqueue.topic.name=dlq.jobs \
-           -a errors.deadletterqueue.copy.record.enable=true",
+        "config alter --group workers --config errors.deadletterqueue.topic.name=dlq.jobs \
+           --config errors.deadletterqueue.copy.record.enable=true",
     );
     at.ok_with(
         "a\n",
@@ -111,7 +111,7 @@ fn redrive_keeps_the_headers_that_the_broker_does_not_write() {
 #[test]
 fn line_break_in_a_group_name_stays_text_when_the_group_is_configured() {
     let node = TestNode::start(&[]);
-    let said =
-        Terminal::at(&node).ok("config alter --group 'a\nb' -a share.auto.offset.reset=earliest");
+    let said = Terminal::at(&node)
+        .ok("config alter --group 'a\nb' --config share.auto.offset.reset=earliest");
     assert_eq!(said, "Altered the configuration of group a\\nb.\n");
 }

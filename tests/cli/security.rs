@@ -157,7 +157,7 @@ fn tips_of_copies_and_dead_letters_name_the_missing_right() {
         &format!("topic copy orders backup {AS_ALICE}"),
         &["describe-configs on orders"],
     );
-    let alter = "config alter --group g -a errors.deadletterqueue.topic.name=dlq.orders";
+    let alter = "config alter --group g --config errors.deadletterqueue.topic.name=dlq.orders";
     at.fails(
         1,
         &format!("{alter} {AS_ALICE}"),

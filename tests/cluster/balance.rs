@@ -138,7 +138,7 @@ fn rebalance_after_growth_survives_kills_and_leaves_no_throttle() {
     cluster.add();
     cluster.wait_for_members();
 
-    let plan = cluster.json("cluster rebalance --raise 3 --plan --rate 1MiB");
+    let plan = cluster.json("cluster rebalance --raise 3 --dry-run --rate 1MiB");
     assert_eq!(
         (&plan["copied_replicas"], &plan["leader_changes"]),
         (&json!(12), &json!(4)),

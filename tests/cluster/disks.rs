@@ -96,10 +96,7 @@ fn disk_is_emptied_under_load_although_its_node_is_killed_in_a_switch() {
     assert_eq!(disks.logs(0).len(), 6);
     cluster.wait_until_in_sync(TOPIC, 3);
 
-    let slow = json_of(
-        &cluster,
-        "cluster move-logs 3 --even --throttle 1 --no-wait",
-    );
+    let slow = json_of(&cluster, "cluster move-logs 3 --even --rate 1 --no-wait");
     assert_eq!(slow["partitions"].as_array().unwrap().len(), 3, "{slow}");
     let listed = cluster.runs(&format!("cluster log-dirs --broker 3 --topic {TOPIC}"));
     assert_eq!(listed.matches("moving here").count(), 3, "{listed}");

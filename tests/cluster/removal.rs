@@ -126,7 +126,7 @@ fn removal_has_a_plan_a_rate_and_a_limit_and_can_be_cancelled() {
     let cluster = Cluster::start(2, &["reassignment.max.moves.per.node=1"]);
     cluster.runs("topic create t --replica-assignment 2,2,2");
     fill(&cluster, 3);
-    let plan = answer(&cluster, "cluster remove 2 --plan --rate 100KiB");
+    let plan = answer(&cluster, "cluster remove 2 --dry-run --rate 100KiB");
     assert_eq!(
         (&plan["copied_replicas"], &plan["seconds"]),
         (&json!(3), &json!(9))

@@ -45,7 +45,7 @@ scenario("a group shows its lag, is reset after a preview, and is deleted", asyn
 scenario("the dead letters of a share group are listed and produced again", async (user, page) => {
   node.fill("jobs", [{ key: "job", value: HOSTILE }]);
   node.shell(`klamm topic create dlq.jobs --config errors.deadletterqueue.group.enable=true &&
-    klamm config alter --group workers -a share.auto.offset.reset=earliest -a errors.deadletterqueue.topic.name=dlq.jobs &&
+    klamm config alter --group workers --config share.auto.offset.reset=earliest --config errors.deadletterqueue.topic.name=dlq.jobs &&
     klamm consume jobs --share-group workers --reject --max-messages 1`);
   await eventually(() => assert.equal(node.records("dlq.jobs").length, 1));
   await user.open("queues");
@@ -67,7 +67,7 @@ scenario(
   "a share group shows its scheduled messages, and the one that blocks a key, and skips them",
   withNode(async (own, user) => {
     own.shell(`klamm topic create jobs --config delivery.delay.max.ms=2d &&
-      klamm config alter --group workers -a share.delivery.order=key &&
+      klamm config alter --group workers --config share.delivery.order=key &&
       echo later | klamm produce jobs --deliver-in 1d &&
       printf 'a:stuck\\na:next\\na:last\\n' | klamm produce jobs -K : &&
       klamm consume jobs --share-group workers --from-beginning --release --max-messages 1`);

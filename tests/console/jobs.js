@@ -68,7 +68,7 @@ scenario(
       jobs.map((value) => ({ value })),
     );
     node.shell(`klamm topic create dlq.jobs --config errors.deadletterqueue.group.enable=true &&
-      klamm config alter --group workers -a errors.deadletterqueue.topic.name=dlq.jobs &&
+      klamm config alter --group workers --config errors.deadletterqueue.topic.name=dlq.jobs &&
       klamm consume jobs --share-group workers --from-beginning --reject --max-messages 60`);
     await eventually(() => assert.equal(node.records("dlq.jobs").length, 60));
     await user.open("", node.url);

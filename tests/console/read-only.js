@@ -13,7 +13,7 @@ scenario(
       node.shell(`klamm group reset-offsets billing --topic jobs --to-earliest --execute &&
         klamm user create alice &&
         klamm topic create dlq.jobs --config errors.deadletterqueue.group.enable=true &&
-        klamm config alter --group workers -a errors.deadletterqueue.topic.name=dlq.jobs &&
+        klamm config alter --group workers --config errors.deadletterqueue.topic.name=dlq.jobs &&
         klamm consume jobs --share-group workers --from-beginning --reject --max-messages 1`);
       await eventually(() => assert.equal(node.records("dlq.jobs").length, 1));
       for (const [screen, text] of [

@@ -45,7 +45,7 @@ fn changes_say_how_many_records_they_delete_and_scripts_continue() {
             "up to 100 records",
         ),
         (
-            "config alter --broker-defaults -a log.retention.ms=1d",
+            "config alter --broker-defaults --config log.retention.ms=1d",
             "about 30 records of orders\n",
         ),
     ] {

@@ -423,7 +423,7 @@ def low_quota(scene):
 @situation
 def failing_jobs(scene):
     scene.klamm("topic create @ dlq.@ -c errors.deadletterqueue.group.enable=true")
-    scene.klamm("config alter --group @ -a errors.deadletterqueue.topic.name=dlq.@")
+    scene.klamm("config alter --group @ --config errors.deadletterqueue.topic.name=dlq.@")
     scene.send(count=2)
     scene.klamm("consume @ --share-group @ --from-beginning --reject -n 2")
     scene.expect("dead_letters", "2 dead letters in dlq.@")

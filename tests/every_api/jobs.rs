@@ -194,13 +194,13 @@ fn order_applies_to_a_group_that_is_running() {
     assert_eq!(worker.fetch(9, 0), Ok(vec![]));
     klamm(
         &broker,
-        &format!("config alter --group workers -a {BY_KEY}"),
+        &format!("config alter --group workers --config {BY_KEY}"),
     );
     send(&broker, &[Key("a"), Key("a"), Key("b")]);
     assert_eq!(worker.take(9), [(0, 1), (2, 1)]);
     klamm(
         &broker,
-        "config alter --group workers -a share.delivery.order=none",
+        "config alter --group workers --config share.delivery.order=none",
     );
     assert_eq!(worker.take(9).len(), 3);
 }
@@ -343,7 +343,7 @@ fn scheduled_records_that_a_lower_default_deletes_are_reported() {
     wait_for_row(&broker, json!({"scheduled": 3}));
     klamm(
         &broker,
-        "config alter --broker-defaults -a log.retention.ms=1 --yes",
+        "config alter --broker-defaults --config log.retention.ms=1 --yes",
     );
     wait_for_row(&broker, json!({"scheduled": 0}));
     wait_for_metric("klamm_sharegroup_lost_scheduled_records_total 3");
@@ -421,7 +421,7 @@ fn compacted_records_free_their_key_and_are_counted() {
     wait_for_row(&broker, json!({"waiting_for_key": 3, "lag": 4}));
     klamm(
         &broker,
-        "config alter --broker-defaults -a log.cleanup.policy=compact --yes",
+        "config alter --broker-defaults --config log.cleanup.policy=compact --yes",
     );
     eventually("compaction", || {
         (klamm(

@@ -4,8 +4,7 @@ use crate::cli::terminal::Terminal;
 use crate::support::waiting::eventually;
 
 pub const CREATE_TOPIC: &str = "topic create jobs --config delivery.delay.max.ms=2d";
-pub const ORDER_BY_KEY: &str =
-    "config alter --group workers -a share.delivery.order=key -a share.retry.backoff.ms=5m";
+pub const ORDER_BY_KEY: &str = "config alter --group workers --config share.delivery.order=key --config share.retry.backoff.ms=5m";
 const WORK: &str = "consume jobs --share-group workers";
 
 /// Writes five jobs, of which the group completes the first.

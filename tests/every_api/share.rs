@@ -292,7 +292,7 @@ fn an_added_partition_has_a_lag_and_is_read_from_its_first_record() {
     assert_eq!(member(&broker).take(9).len(), 4);
     klamm(
         &broker,
-        "config alter --group workers -a share.auto.offset.reset=latest",
+        "config alter --group workers --config share.auto.offset.reset=latest",
     );
     klamm(&broker, "topic add-partitions jobs -n 1");
     let mut client = Client::connect(broker.address());

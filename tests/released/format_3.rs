@@ -116,7 +116,7 @@ fn order_and_delays_are_refused_while_an_old_node_could_lead() {
     let dir = unpack("3a4fe06/cluster.tar.gz");
     let cluster = start(&dir, &[("2", &[]), ("3", &[])]);
     for line in [
-        "config alter --group workers -a share.delivery.order=key",
+        "config alter --group workers --config share.delivery.order=key",
         "topic alter default --config delivery.delay.max.ms=1h",
         "topic create new --replication-factor 1 --config delivery.delay.max.ms=1h",
     ] {

@@ -62,7 +62,7 @@ pub(super) fn start_with_bucket(dir: &TempDir, name: &str) -> Cluster {
 
 pub(super) fn restore(dir: &TempDir, options: &str) -> Cluster {
     Terminal::without_broker().ok(&format!(
-        "cluster recover --from-bucket {} --data {} {options}",
+        "backup restore --from-bucket {} --data {} {options}",
         bucket_url(dir),
         dir.path().join("restored").display()
     ));
@@ -94,7 +94,7 @@ fn node_reads_its_bucket_and_continues_the_uploads() {
     Terminal::of(cluster.bootstrap()).ok_with("new\n", "produce tiered");
     cluster.nodes[0].wait_until_it_says("uploading to the bucket");
     cluster.wait_for("the upload", || {
-        let bucket = printed(&cluster.nodes[0], "cluster bucket");
+        let bucket = printed(&cluster.nodes[0], "backup status");
         let mut topics = bucket["topics"].as_array().unwrap().iter();
         let tiered = topics.find(|topic| topic["name"] == "tiered")?;
         (tiered["waiting_bytes"] == 0).then_some(())

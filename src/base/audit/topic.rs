@@ -9,9 +9,6 @@ pub const AUDIT: &str = "__audit";
 /// Why a change of the topic is refused.
 pub const UNCHANGEABLE: &str = "Topic __audit is the audit log, which no client can change or delete. The config audit.retention.ms of the nodes limits it.";
 
-/// The level of `klamm.version` from which all nodes protect the topic.
-pub const SINCE_LEVEL: i16 = 4;
-
 /// The tagged field of a topic in CreateTopics with which a node asks for this topic. Nodes remove it from the
 /// requests of clients.
 pub const CREATION_TAG: i32 = 10_000;

@@ -1,5 +1,5 @@
 //! The state of balancing: drained and leaving nodes, new nodes that wait for their share, and the moves
-//! that the controller has yet to make (decision 0033). Its records need level 1 of `klamm.version`.
+//! that the controller has yet to make (decision 0033).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub struct BalanceState {
     pub newcomers: BTreeSet<BrokerId>,
     /// Replaces `reassignment.throttled.rate` until the last planned move has ended.
     pub rate: Option<i64>,
-    /// Nodes that get no replicas and give up those that they have (decision 0043). Needs level 2.
+    /// Nodes that get no replicas and give up those that they have (decision 0043).
     pub leaving: BTreeSet<BrokerId>,
     /// The leaving nodes that are empty and about to stop. They give up their votes, too.
     pub retired: BTreeSet<BrokerId>,
@@ -37,9 +37,9 @@ pub enum MoveCause {
     Rebalance = 1,
     /// `klamm topic reassign`.
     Reassign = 2,
-    /// `klamm cluster remove`. Needs level 2.
+    /// `klamm cluster remove`.
     Remove = 3,
-    /// `klamm topic replicate`. Needs level 2.
+    /// `klamm topic replicate`.
     Replicate = 4,
 }
 

@@ -48,7 +48,7 @@ impl VersionRange {
     }
 }
 
-/// What a node does (`process.roles`). Only `Both` exists before level 1 of `klamm.version`.
+/// What a node does (`process.roles`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Roles {
@@ -88,7 +88,7 @@ impl Roles {
     }
 }
 
-/// Whether an operator has decided that a node votes. Needs level 1 of `klamm.version`.
+/// Whether an operator has decided that a node votes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Voting {

@@ -1,5 +1,4 @@
-//! What the metadata keeps of a deleted topic, so that it can be restored (decision 0071). Its record needs level 4
-//! of `klamm.version`.
+//! What the metadata keeps of a deleted topic, so that it can be restored (decision 0071).
 
 use std::sync::Arc;
 

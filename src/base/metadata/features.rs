@@ -24,13 +24,12 @@ pub const SHARE_VERSION: &str = "share.version";
 /// Feature that enables streams groups (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
 
-/// Feature for the metadata records and messages that only klamm has. Level 1 adds the reports of
-/// replicas, the defaults of topics, the comparison of clocks, the roles of nodes, and what the HTTP interfaces need.
-/// Level 2 adds nodes that leave, the derived default of `min.insync.replicas`, replication streams, and links.
-/// Level 3 adds the reports of replicas that make no progress. Level 4 adds the hand-over of leaders,
-/// counting, listing and skipping the jobs of share groups, the groups of users, and the topic of the audit log.
-/// The controller raises it when all nodes support it.
+/// Feature for the metadata records and messages that only klamm has. The controller raises it when all nodes
+/// support a higher level.
 pub const KLAMM_VERSION: &str = "klamm.version";
+/// The level of release 0.6. A controller converts metadata of lower levels before anything else, and nodes that do not
+/// support this level are refused.
+pub const LOWEST_KLAMM_VERSION: i16 = 4;
 
 /// A feature with the range of its supported levels, both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +74,7 @@ pub const SUPPORTED: &[SupportedFeature] = &[
     },
     SupportedFeature {
         name: KLAMM_VERSION,
-        min: 0,
+        min: LOWEST_KLAMM_VERSION,
         max: 4,
     },
 ];

@@ -128,8 +128,7 @@ impl MetadataImage {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    /// The level of [`KLAMM_VERSION`]. It is 0 while the cluster may have nodes of the first release
-    /// with clusters, which know none of the later records and messages.
+    /// The level of [`KLAMM_VERSION`]. It is below 4 only in metadata that no controller has converted yet.
     pub fn klamm_version(&self) -> i16 {
         self.feature_level(KLAMM_VERSION)
     }

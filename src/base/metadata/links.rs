@@ -1,5 +1,4 @@
-//! Links to other clusters, and the topics that they copy (decision 0053). Their records need level 2 of
-//! `klamm.version`.
+//! Links to other clusters, and the topics that they copy (decision 0053).
 //!
 //! Invariant: a topic that is not promoted belongs to an existing link.
 
@@ -58,7 +57,7 @@ pub struct MirrorTopic {
     pub ends: Vec<Offset>,
     /// By partition.
     pub stops: BTreeMap<i32, StoredStop>,
-    /// The ends of the mirror at a forced promotion, or −1. This field and the next ones need level 3.
+    /// The ends of the mirror at a forced promotion, or −1.
     pub forced_ends: Vec<Offset>,
     /// The ids that the topic had before it was copied again. Their offsets of groups count for this one.
     pub replaced: Vec<TopicId>,

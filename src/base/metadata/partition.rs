@@ -90,8 +90,7 @@ impl PartitionRegistration {
     }
 
     /// Replicas that would be in the ELR, but have stopped uncleanly. One that has been unfenced since
-    /// has proven that it is complete. At level 0 of `klamm.version`: the last leader of a partition
-    /// whose ISR has become empty.
+    /// has proven that it is complete.
     pub fn last_known_elr(&self) -> &[BrokerId] {
         self.rare.as_ref().map_or(&[], |r| &r.last_known_elr)
     }

@@ -36,7 +36,7 @@ pub enum MetadataRecord {
         created_ms: TimestampMs,
     },
     /// The cluster was created from a list of this many nodes. It holds until they have registered, or
-    /// until a node is removed. Needs level 2 of `klamm.version`.
+    /// until a node is removed.
     AwaitedNodes {
         count: u16,
     },
@@ -84,39 +84,35 @@ pub enum MetadataRecord {
         broker_epoch: i64,
         next: ProducerId,
     },
-    /// Other clusters may have the producer ids below this one, too. Needs level 2 of `klamm.version`.
+    /// Other clusters may have the producer ids below this one, too.
     SharedProducerIds {
         below: ProducerId,
     },
-    /// `None` deletes the link. Needs level 2 of `klamm.version`.
+    /// `None` deletes the link.
     Link {
         name: Arc<str>,
         link: Option<Arc<Link>>,
     },
-    /// Needs level 2 of `klamm.version`.
     MirrorTopic {
         topic_id: TopicId,
         mirror: Arc<MirrorTopic>,
     },
-    /// Needs level 3 of `klamm.version`.
     TopicRestore {
         topic_id: TopicId,
         restore: Arc<TopicRestore>,
     },
-    /// Needs level 2 of `klamm.version`.
     BucketClaim(Arc<Claim>),
-    /// A deleted topic may have objects in the bucket; `None` if it has none any more. Needs level 2 of
-    /// `klamm.version`.
+    /// A deleted topic may have objects in the bucket; `None` if it has none any more.
     DeletedUploads {
         topic_id: TopicId,
         deleted_ms: Option<TimestampMs>,
     },
-    /// A deleted topic can be restored; `None` after a purge. Needs level 4 of `klamm.version`.
+    /// A deleted topic can be restored; `None` after a purge.
     DeletedTopic {
         topic_id: TopicId,
         topic: Option<Arc<DeletedTopic>>,
     },
-    /// The schema registry has given this id in a context. Needs level 2 of `klamm.version`.
+    /// The schema registry has given this id in a context.
     SchemaId {
         context: Arc<str>,
         id: i32,
@@ -145,9 +141,8 @@ pub enum MetadataRecord {
     RemoveDelegationToken {
         id: Arc<str>,
     },
-    /// Needs level 1 of `klamm.version`.
     Balance(BalanceRecord),
-    /// `None` removes the entry. Needs level 1 of `klamm.version`.
+    /// `None` removes the entry.
     NodeDefaults {
         directory: Uuid,
         defaults: Option<Arc<NodeDefaults>>,

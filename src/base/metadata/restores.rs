@@ -1,5 +1,4 @@
-//! Topics that come from the backup into the running cluster (decision 0064). Their record needs level 3 of
-//! `klamm.version`.
+//! Topics that come from the backup into the running cluster (decision 0064).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +25,7 @@ pub struct TopicRestore {
     pub has_offsets: bool,
     /// Members of groups may still have positions in a deleted topic with this name.
     pub has_members: bool,
-    /// Missing objects become gaps. Needs level 4 of `klamm.version`.
+    /// Missing objects become gaps.
     pub accepts_missing: bool,
 }
 

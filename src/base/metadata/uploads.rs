@@ -1,5 +1,4 @@
-//! What the metadata knows about the bucket and the uploads of each partition (decision 0054). Their
-//! records need level 2 of `klamm.version`.
+//! What the metadata knows about the bucket and the uploads of each partition (decision 0054).
 
 use std::fmt;
 use std::sync::Arc;

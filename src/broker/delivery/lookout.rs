@@ -28,7 +28,7 @@ use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
 use klamm_base::ids::{BrokerId, TopicId, TopicPartition};
 use klamm_base::tasks::join_all;
 use klamm_base::time::Mono;
-use klamm_protocol::jobs::{CallWorkersRequest, FindIdleWorkersRequest, SINCE_LEVEL};
+use klamm_protocol::jobs::{CallWorkersRequest, FindIdleWorkersRequest};
 use klamm_protocol::peer::{Purpose, VERSION};
 
 /// A worker that is on its way arrives within this time, and needs no call.
@@ -167,7 +167,7 @@ impl Task {
         let image = self.broker.metadata.image();
         let is_avoided = self.avoided.get(&node).is_some_and(|until| now < *until);
         let is_running = image.broker(node).is_some_and(|it| !it.fenced);
-        is_running && !is_avoided && image.klamm_version() >= SINCE_LEVEL
+        is_running && !is_avoided
     }
 
     async fn call(&mut self, need: &Need, now: Mono) {

@@ -22,7 +22,6 @@ use klamm_base::config::def::share::OffsetReset;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::tasks::{blocking, catching};
 use klamm_coordinator::share_state::shard::NO_START;
-use klamm_protocol::jobs::SINCE_LEVEL;
 use klamm_protocol::share_state::{PartitionState, WRITE};
 use klamm_replica::isolation::Isolation;
 use klamm_replica::partition::{ListOffset, OffsetQuestion, Partition};
@@ -211,11 +210,8 @@ async fn store_changes(
             partition.change(|deliveries| deliveries.review(now, log_start));
         }
         match partition.next_work(now, IDLE) {
-            Work::Write(mut changes) => {
+            Work::Write(changes) => {
                 let counts = changes.unaccepted.clone();
-                if broker.metadata.image().klamm_version() < SINCE_LEVEL {
-                    changes.unaccepted.clear();
-                }
                 let log_epoch = partition.log.with_log(|log| log.latest_epoch()).flatten();
                 // Checked after the epoch was read, which must not be that of another leader.
                 if partition.log.led_since() != Ok(partition.led_since) {

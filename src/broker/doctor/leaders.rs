@@ -10,11 +10,8 @@ use tokio::time::timeout;
 use crate::Broker;
 use klamm_base::ids::{BrokerId, Offset, TopicId};
 use klamm_base::tasks::join_all;
-use klamm_protocol::doctor::{
-    FindUnreadRequest, FindUnreadResponse, LogFacts, SINCE_LEVEL, WantedPartition,
-};
+use klamm_protocol::doctor::{FindUnreadRequest, FindUnreadResponse, LogFacts, WantedPartition};
 use klamm_protocol::fields::ByTopic;
-use klamm_protocol::jobs;
 use klamm_protocol::peer::{Purpose, VERSION};
 
 /// A scrape must not wait long for a node that hangs.
@@ -37,38 +34,33 @@ pub struct Question {
 impl Broker {
     pub(super) async fn ask_leaders(self: &Arc<Self>, questions: &mut Questions) {
         let image = self.metadata.image().clone();
-        // During an upgrade, only the local replicas can be asked.
-        let is_local = image.klamm_version() < SINCE_LEVEL;
-        let has_details = image.klamm_version() >= jobs::SINCE_LEVEL;
         let mut by_node = BTreeMap::<BrokerId, Vec<_>>::new();
         for (id, partitions) in questions.iter_mut() {
             let topic = image.topic_by_id(*id);
             for (number, question) in partitions {
                 let registration = topic.and_then(|it| it.partition(*number));
-                let node = match registration.filter(|it| it.has_leader()) {
-                    Some(registration) if !is_local => registration.leader,
-                    Some(registration) if registration.isr.contains(&self.id) => self.id,
-                    _ => continue,
+                let Some(registration) = registration.filter(|it| it.has_leader()) else {
+                    continue;
                 };
                 question.offsets.sort();
                 question.offsets.dedup();
-                let mut wanted = WantedPartition {
+                let wanted = WantedPartition {
                     partition: *number,
                     offsets: question.offsets.clone(),
-                    ..WantedPartition::default()
+                    wants_readers: question.wants_readers,
+                    share_groups: std::mem::take(&mut question.share_groups),
                 };
-                if has_details {
-                    wanted.wants_readers = question.wants_readers;
-                    wanted.share_groups = std::mem::take(&mut question.share_groups);
-                }
-                by_node.entry(node).or_default().push((*id, wanted));
+                by_node
+                    .entry(registration.leader)
+                    .or_default()
+                    .push((*id, wanted));
             }
         }
         let asking = by_node.into_iter().map(|(node, wanted)| {
             let topics = ByTopic::group(wanted);
             timeout(
                 PATIENCE,
-                self.ask_leader(node, FindUnreadRequest { topics }, is_local),
+                self.ask_leader(node, FindUnreadRequest { topics }),
             )
         });
         let responses = join_all(asking).await.into_iter().flatten().flatten();
@@ -85,10 +77,9 @@ impl Broker {
         self: &Arc<Self>,
         node: BrokerId,
         request: FindUnreadRequest,
-        may_follow: bool,
     ) -> Option<FindUnreadResponse> {
         if node == self.id {
-            return Some(self.find_unread(request, may_follow).await);
+            return Some(self.find_unread(request).await);
         }
         let connection = self.peers.connection(node, Purpose::Lag).await.ok()?;
         connection.send_version(&request, VERSION).await.ok()

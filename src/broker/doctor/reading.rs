@@ -53,10 +53,9 @@ impl Broker {
     pub(crate) async fn find_unread(
         self: &Arc<Self>,
         request: FindUnreadRequest,
-        may_follow: bool,
     ) -> FindUnreadResponse {
         let broker = self.clone();
-        let mut ends = blocking(move || broker.find_ends(request, may_follow)).await;
+        let mut ends = blocking(move || broker.find_ends(request)).await;
         let disks = ends.searches_by_disk.into_iter();
         let searching =
             disks.map(|(disk, searches)| timeout(PATIENCE, self.search_disk(disk, searches)));
@@ -68,7 +67,7 @@ impl Broker {
         }
     }
 
-    fn find_ends(self: &Arc<Self>, request: FindUnreadRequest, may_follow: bool) -> Ends {
+    fn find_ends(self: &Arc<Self>, request: FindUnreadRequest) -> Ends {
         let mut ends = Ends::default();
         let watched = ByTopic::each(&request.topics).filter(|(_, it)| it.wants_readers);
         let watched = watched.map(|(topic, it)| (topic, it.partition));
@@ -82,7 +81,7 @@ impl Broker {
                 else {
                     continue;
                 };
-                let Some(mut log) = partition.log_facts(may_follow) else {
+                let Some(mut log) = partition.log_facts() else {
                     continue;
                 };
                 let id = (topic.topic_id, wanted.partition);

@@ -57,9 +57,6 @@ async fn send(broker: &Broker, to: BrokerId, request: &CopyEventsRequest) -> Opt
 
 /// The running nodes with the next ids, those in other racks first.
 fn keepers(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
-    if image.klamm_version() < 1 {
-        return Vec::new();
-    }
     let rack = image.broker(own).and_then(|broker| broker.rack.as_ref());
     let others = image.brokers().values();
     let mut others: Vec<_> = others.filter(|it| it.id != own && !it.fenced).collect();

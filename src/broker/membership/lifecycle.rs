@@ -21,7 +21,7 @@ use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::Offset;
-use klamm_base::metadata::features::{KLAMM_VERSION, SUPPORTED};
+use klamm_base::metadata::features::{LOWEST_KLAMM_VERSION, SUPPORTED};
 use klamm_base::metadata::{BrokerRegistration, MetadataImage, Roles};
 use klamm_base::tasks::step_aside;
 use klamm_base::time::Mono;
@@ -84,6 +84,11 @@ pub async fn join(broker: &Broker, registration: &Registration) -> Result<i64, A
         if is_registered && become_unfenced(broker, epoch).await {
             broker.catch_up().await;
             check_protection()?;
+            let level = broker.metadata.image().klamm_version();
+            assert!(
+                level >= LOWEST_KLAMM_VERSION,
+                "a broker serves only from converted metadata"
+            );
             broker.membership.joined.set();
             return Ok(epoch);
         }
@@ -142,7 +147,7 @@ pub async fn register(broker: &Broker, registration: &Registration) -> Result<i6
                 return Err(ApiError::new(code, message));
             }
             code if code.is_retriable() => duplicate_since = None,
-            code => return Err(ApiError::new(code, why_rejected(code, roles(broker)))),
+            code => return Err(ApiError::new(code, why_rejected(code))),
         }
         sleep(RETRY_AFTER).await;
     }
@@ -153,10 +158,10 @@ fn roles(broker: &Broker) -> Roles {
 }
 
 /// The response to a registration has no message.
-fn why_rejected(code: ErrorCode, roles: Roles) -> &'static str {
+fn why_rejected(code: ErrorCode) -> &'static str {
     match code {
-        ErrorCode::UnsupportedVersion if roles != Roles::Both => {
-            "a node can have a single role only after all nodes are upgraded. Start it without process.roles until then"
+        ErrorCode::UnsupportedVersion => {
+            "this release does not support the feature levels of the cluster, which `klamm cluster features` shows. If klamm.version is below 4, a node of release 0.5 or earlier is still registered: start this node with its previous binary, and upgrade or remove that node first"
         }
         ErrorCode::InvalidReplicaAssignment => {
             "this node has process.roles=controller, but still has replicas. Start it without that key, and move its replicas to other nodes first"
@@ -338,11 +343,9 @@ fn request(broker: &Broker, registration: &Registration) -> BrokerRegistrationRe
     let roles = roles(broker);
     let role_field = (roles != Roles::Both).then(|| (Roles::REQUEST_TAG, vec![roles as u8].into()));
     let features = SUPPORTED.iter().map(|f| {
-        // An older controller would ignore the roles. It rejects a node that needs level 1.
-        let needs_level = f.name == KLAMM_VERSION && roles != Roles::Both;
         Feature::default()
             .with_name(text(f.name))
-            .with_min_supported_version(f.min.max(needs_level.into()))
+            .with_min_supported_version(f.min)
             .with_max_supported_version(f.max)
     });
     BrokerRegistrationRequest::default()

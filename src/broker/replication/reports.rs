@@ -10,7 +10,6 @@ use tokio_util::sync::CancellationToken;
 use super::progress;
 use crate::Broker;
 use klamm_base::metadata::MetadataImage;
-use klamm_base::time::Mono;
 use klamm_protocol::replicas::ReportReplicasRequest;
 
 /// Interval for looking at the disks, and for repeating a failed report.
@@ -18,9 +17,6 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// Longest wait for the controller.
 const PATIENCE: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(20);
-/// A report without an answer may still arrive, even after a later one. Below level 3 of `klamm.version`,
-/// reports have no sequence. They are repeated for this long, or a disk could count as full for ever.
-const LATE_ARRIVAL: Duration = Duration::from_secs(120);
 
 /// Names the replicas that may have lost records, so that they are not elected. Returns when the
 /// controller has stored that, or `false` if the registration of this `epoch` has been replaced.
@@ -34,12 +30,7 @@ pub async fn prove(broker: &Broker, epoch: i64) -> bool {
             return false;
         }
         let Ok(image) = applied else { continue };
-        let Some(own) = image
-            .broker(broker.id)
-            .filter(|_| image.klamm_version() >= 1)
-        else {
-            return true;
-        };
+        let own = image.broker(broker.id).expect("the image has this epoch");
         let report = broker.replicas.first_report(&image, own);
         if is_empty(&report) || send(broker, report).await {
             broker
@@ -62,45 +53,35 @@ pub async fn run(broker: Arc<Broker>, epoch: i64, stop: CancellationToken) {
 async fn keep_reporting(broker: &Broker, epoch: i64) {
     // The last report if it has arrived, and the metadata at that time.
     let mut sent: Option<(ReportReplicasRequest, Arc<MetadataImage>)> = None;
-    let mut repeats_until = Mono::ZERO;
     let mut sequence = 0;
     loop {
         let image = Arc::clone(&broker.metadata.image());
-        let is_needed = image.klamm_version() >= 1 && image.brokers().len() > 1;
-        let has_sequence = image.klamm_version() >= 3;
+        let is_needed = image.brokers().len() > 1;
         if is_needed {
             let mut report = broker.replicas.report(epoch);
-            if has_sequence {
-                progress::add_to(&mut report, broker);
-            }
-            // Even an empty report makes the controller reject late ones.
-            let is_news = has_sequence || !is_empty(&report);
+            progress::add_to(&mut report, broker);
             let is_due = match &sent {
-                _ if broker.clock.mono() < repeats_until => true,
-                None => is_news,
+                // Even an empty report makes the controller reject late ones.
+                None => true,
                 // A new controller knows no report. A replica in trouble may have been elected, or may
                 // have a successor by now.
                 Some((last, then)) => {
                     *last != report
-                        || (is_news && then.claim_epoch() != image.claim_epoch())
+                        || then.claim_epoch() != image.claim_epoch()
                         || !report.full_directories.is_empty()
                         || !report.failing.is_empty()
                         || !report.stalled.is_empty()
                 }
             };
             if is_due {
-                sequence += i64::from(has_sequence);
+                sequence += 1;
                 let numbered = ReportReplicasRequest {
                     sequence,
                     ..report.clone()
                 };
-                if send(broker, numbered).await {
-                    sent = Some((report, image.clone()));
-                } else if has_sequence {
-                    sent = None;
-                } else if !report.full_directories.is_empty() {
-                    repeats_until = broker.clock.mono() + LATE_ARRIVAL;
-                }
+                sent = send(broker, numbered)
+                    .await
+                    .then(|| (report, image.clone()));
             }
         }
         tokio::select! {

@@ -84,9 +84,6 @@ impl Broker {
             if node == self.id {
                 return Some(self.compare_transactions_here(request).await);
             }
-            if self.metadata.image().klamm_version() < 1 {
-                return None;
-            }
             let connection = self.peers.connection(node, Purpose::Requests).await;
             connection.ok()?.send_version(request, VERSION).await.ok()
         };

@@ -10,9 +10,7 @@ use crate::choice::confirm_deletion;
 use crate::error::{CliError, Result};
 use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
-use klamm_base::metadata::access::principals::USER;
 use klamm_base::metadata::access::{Acl, AclPermission};
-use klamm_base::words::quoted;
 use klamm_client::Client;
 
 #[derive(Args)]
@@ -50,21 +48,11 @@ pub struct Remove {
 impl Remove {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         let all = wire::all(client).await.map_err(explained)?;
-        // Release 0.5 stored the rules for `Group:ops` as those of a user with this name.
-        let as_user = format!("{USER}{}", self.user);
-        let tip = if all.iter().any(|acl| *acl.principal == *as_user) {
-            format!(
-                "some rules are for a user with this name; write {} for them",
-                quoted(&as_user)
-            )
-        } else {
-            "'klamm acl list' shows all rules".to_owned()
-        };
         let found = self.matching(all);
         if found.is_empty() {
             return Err(CliError::failed_with_tip(
                 format!("no such rule of {}", self.user),
-                tip,
+                "'klamm acl list' shows all rules",
             ));
         }
         if self.resources.all().is_empty() {

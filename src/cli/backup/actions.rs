@@ -8,7 +8,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::access::{Direct, failed, on_progress, progress_bar, with_reports};
-use super::state::{describe_points, judge};
+use super::state::{describe, judge};
 use crate::choice::is_confirmed;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
@@ -171,7 +171,7 @@ const ASK_STATUS: &str = "'klamm cluster status' says what to do; then repeat th
 
 impl Now {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        describe_points(client).await?;
+        describe(client, false).await?;
         let report = run(client, Action::Now, None, "Uploading").await?;
         format.print(&report, || report.point_text())?;
         report.check(NO_COMPLETE_POINT, ASK_STATUS)
@@ -200,7 +200,7 @@ impl Verify {
                 (report, state)
             }
             None => {
-                let backup = describe_points(client).await?;
+                let backup = describe(client, false).await?;
                 (
                     run(client, Action::Verify, self.at, STEP).await?,
                     judge(&backup),
@@ -258,7 +258,7 @@ fn judge_check(check: Option<Check>, point_ms: Option<TimestampMs>) -> Result {
 
 impl Purge {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        describe_points(client).await?;
+        describe(client, false).await?;
         if self.dry_run {
             let doomed = Doomed::list(client).await?;
             return format.print(&doomed, || {

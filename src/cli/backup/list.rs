@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::access::{Direct, failed};
-use super::state::{describe_points, judge};
+use super::state::{describe, judge};
 use crate::error::Result;
 use crate::output::{Format, Table};
 use klamm_base::ids::TimestampMs;
@@ -35,7 +35,7 @@ impl List {
                 None,
             ),
             None => {
-                let backup = describe_points(client).await?;
+                let backup = describe(client, false).await?;
                 (client.list_backups().await?, Some(backup))
             }
         };

@@ -93,8 +93,6 @@ pub struct TopicReport {
     pub has_backup: bool,
     /// Otherwise, its uploads were off, and `complete_to` does not apply to it.
     pub is_uploaded: bool,
-    /// Always false. Release 0.5 aborted the transactions that were committed after the restore point.
-    pub has_later_commits: bool,
     /// Uploaded offsets after the end of its partitions. `--latest` restores them.
     pub offsets_left_out: Offset,
     pub partitions: Vec<PartitionReport>,
@@ -483,7 +481,6 @@ fn topic(partitions: &[PlannedPartition]) -> TopicReport {
         is_compacted: manifests().any(|it| it.is_compacted),
         is_uploaded: partitions[0].is_uploaded,
         has_backup: partitions.iter().any(|it| it.has_backup()),
-        has_later_commits: false,
         offsets_left_out: partitions.iter().map(PlannedPartition::later_offsets).sum(),
         partitions: reports.collect(),
     }

@@ -1,5 +1,4 @@
 //! `klamm backup restore`: restores a cluster from its backup. [`klamm_tier::restore`] does the work.
-//! `klamm cluster recover --from-bucket` is its earlier name.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -43,19 +42,28 @@ pub struct Restore {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    options: Options,
+    choice: Choice,
+    /// Change nothing and succeed if the directory already has data
+    #[arg(long)]
+    if_empty: bool,
+    /// Configuration of the node, for `rsm.config.*` and `node.id`
+    #[arg(long, value_name = "FILE", value_parser = files::path())]
+    config: Option<PathBuf>,
+    /// Set a config; can be repeated
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
 }
 
-/// What is restored.
+/// What is restored, here and by `klamm serve --from-bucket`.
 #[derive(Args)]
 pub struct Choice {
-    /// With --from-bucket: the last restore point before this time, such as '2h ago'
+    /// Restore the last restore point before this time, such as '2h ago'
     #[arg(long, value_name = "TIME", value_parser = when::past, requires = "from_bucket")]
     at: Option<TimestampMs>,
-    /// With --from-bucket: all uploads, up to --at, and not a restore point. That can tear transactions
+    /// Restore all uploads up to --at instead of a restore point, which can leave partial transactions
     #[arg(long, requires = "from_bucket")]
     latest: bool,
-    /// With --from-bucket: only these topics, and those with offsets and schemas
+    /// Restore only these topics, and those with offsets and schemas
     #[arg(
         long,
         value_name = "TOPICS",
@@ -63,37 +71,9 @@ pub struct Choice {
         requires = "from_bucket"
     )]
     topics: Vec<String>,
-    /// With --from-bucket: read all objects, and leave out the records of missing or damaged ones
+    /// Restore without the records of missing or damaged objects; reads all objects
     #[arg(long, requires = "from_bucket")]
     accept_missing: bool,
-}
-
-#[derive(Args)]
-pub struct Options {
-    #[command(flatten)]
-    choice: Choice,
-    /// With --from-bucket: change nothing and succeed if the directory already has data
-    #[arg(long, requires = "from_bucket")]
-    if_empty: bool,
-    /// With --from-bucket: the configuration of the node, for `rsm.config.*` and `node.id`
-    #[arg(long, value_name = "FILE", value_parser = files::path(), requires = "from_bucket")]
-    config: Option<PathBuf>,
-    /// With --from-bucket: set a config; can be repeated
-    #[arg(long, value_name = "KEY=VALUE", requires = "from_bucket")]
-    set: Vec<String>,
-}
-
-impl Restore {
-    pub async fn run(self, format: Format) -> Result {
-        self.options
-            .run(
-                &self.from_bucket,
-                self.data.as_slice(),
-                self.dry_run,
-                format,
-            )
-            .await
-    }
 }
 
 impl Choice {
@@ -118,20 +98,16 @@ pub fn target(dir: &Path, config: &BrokerConfig) -> Target {
     }
 }
 
-impl Options {
-    pub async fn run(self, url: &str, data: &[String], is_dry_run: bool, format: Format) -> Result {
-        let url = access::parse_url(url)?;
-        let dir = match data {
-            [dir] if !dir.contains(',') => Some(Path::new(dir)),
-            [] if is_dry_run => None,
-            _ => {
-                let tip = "add further directories and nodes after its first start";
-                return Err(CliError::failed_with_tip(
-                    "--from-bucket needs exactly one directory in --data",
-                    tip,
-                ));
-            }
-        };
+impl Restore {
+    pub async fn run(self, format: Format) -> Result {
+        let url = access::parse_url(&self.from_bucket)?;
+        if self.data.as_ref().is_some_and(|dir| dir.contains(',')) {
+            return Err(CliError::failed_with_tip(
+                "--data needs exactly one directory",
+                "add further directories and nodes after its first start",
+            ));
+        }
+        let dir = self.data.as_deref().map(Path::new);
         let interrupted = match dir.map_or(Ok(None), |dir| restore::check_target(&RealDisk, dir)) {
             Err(RestoreError::Refused { problem, .. }) if self.if_empty => {
                 note(format!("Nothing is restored: {problem}."));
@@ -150,7 +126,7 @@ impl Options {
             checked = checked
                 .and_then(|()| restore::check_space(&target(dir, &config), &plan).map_err(failed));
         }
-        let Some(dir) = dir.filter(|_| !is_dry_run && checked.is_ok()) else {
+        let Some(dir) = dir.filter(|_| !self.dry_run && checked.is_ok()) else {
             format.print(&report, || report.findings() + "Nothing was changed.\n")?;
             return checked;
         };

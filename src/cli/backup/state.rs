@@ -13,18 +13,6 @@ pub async fn describe(client: &Client, has_topics: bool) -> Result<Backup> {
     })
 }
 
-/// Also fails if some nodes do not know restore points.
-pub async fn describe_points(client: &Client) -> Result<Backup> {
-    let backup = describe(client, false).await?;
-    if !backup.has_points {
-        return Err(CliError::failed_with_tip(
-            "the cluster takes no restore points, because some nodes have an older version of klamm",
-            "upgrade all nodes",
-        ));
-    }
-    Ok(backup)
-}
-
 /// Fails if a node uploads nothing, or if the backup is late.
 pub fn judge(backup: &Backup) -> Result {
     if backup.is_temporary {

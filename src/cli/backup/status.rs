@@ -1,4 +1,4 @@
-//! `klamm backup status` and `klamm backup take-over`. `klamm cluster bucket` is their earlier name.
+//! `klamm backup status` and `klamm backup take-over`.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -45,46 +45,6 @@ pub struct TakeOver {
     /// Show the owner, and what would be given up; change nothing
     #[arg(long)]
     dry_run: bool,
-}
-
-#[derive(Args)]
-#[command(
-    after_help = "This is the earlier name of 'klamm backup status', and with --take-over of 'klamm backup take-over'.
-
-Examples:
-  klamm cluster bucket"
-)]
-pub struct Bucket {
-    /// Make this cluster the owner of its bucket
-    #[arg(long)]
-    take_over: bool,
-    /// Take the bucket over without asking
-    #[arg(long, short, requires = "take_over")]
-    yes: bool,
-    /// Give up the records that the owner has uploaded since this cluster was restored
-    #[arg(long, requires = "take_over")]
-    accept_loss: bool,
-}
-
-impl Bucket {
-    pub async fn run(self, client: &Client, format: Format) -> Result {
-        let Self {
-            take_over,
-            yes,
-            accept_loss,
-        } = self;
-        if take_over {
-            TakeOver {
-                yes,
-                accept_loss,
-                dry_run: false,
-            }
-            .run(client, format)
-            .await
-        } else {
-            Status {}.run(client, format).await
-        }
-    }
 }
 
 impl Status {

@@ -26,7 +26,7 @@ pub struct TopicOptions {
     #[arg(long, value_enum, default_value_t = Flush::Background)]
     pub flush: Flush,
     /// Additional configuration of the created topic
-    #[arg(long = "config", alias = "topic-config", value_name = "KEY=VALUE", value_parser = topic_setting)]
+    #[arg(long = "config", value_name = "KEY=VALUE", value_parser = topic_setting)]
     pub topic_config: Vec<Setting>,
 }
 

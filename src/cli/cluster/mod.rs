@@ -58,11 +58,7 @@ enum ClusterCommand {
     Remove(remove::Remove),
     /// Elect the preferred leaders, or leaders for partitions that have none
     Elect(elect::Elect),
-    /// The earlier name of 'klamm backup status' and 'klamm backup take-over'
-    #[command(hide = true)]
-    Bucket(crate::backup::status::Bucket),
     /// Continue from stopped nodes after the majority is lost, or from copies of their directories
-    #[command(mut_args = recover::hide_earlier_options)]
     Recover(recover::Recover),
     /// Show a summary of the cluster
     Info(info::Info),
@@ -97,7 +93,6 @@ pub fn run(args: ClusterArgs) -> Result {
             ClusterCommand::Resume(command) => command.run(client, format).await,
             ClusterCommand::Remove(command) => command.run(client, format).await,
             ClusterCommand::Elect(command) => command.run(client, format).await,
-            ClusterCommand::Bucket(command) => command.run(client, format).await,
             ClusterCommand::Recover(command) => command.run(format).await,
             ClusterCommand::Info(command) => command.run(client, format).await,
             ClusterCommand::Brokers(command) => command.run(client, format).await,

@@ -59,7 +59,7 @@ pub struct MoveLogs {
     #[arg(long, conflicts_with_all = ["to", "rate", "no_wait"])]
     cancel: bool,
     /// Limit this and later moves of the node to this many bytes per second
-    #[arg(long, alias = "throttle", value_name = "SIZE", value_parser = moves::rate)]
+    #[arg(long, value_name = "SIZE", value_parser = moves::rate)]
     rate: Option<i64>,
     /// Do not wait until the replicas have moved
     #[arg(long)]

@@ -40,7 +40,7 @@ pub struct Remove {
     #[arg(value_name = "ID", required = true, value_delimiter = ',')]
     nodes: Vec<BrokerId>,
     /// Show the moves, their bytes and their time; change nothing
-    #[arg(long, alias = "plan")]
+    #[arg(long)]
     dry_run: bool,
     /// Bytes per second into, and out of, each node until all moves have ended [default: reassignment.throttled.rate]
     #[arg(long, value_name = "SIZE", value_parser = moves::rate)]
@@ -115,10 +115,10 @@ impl Remove {
     }
 
     async fn check(&self, client: &Client, removal: &Removal) -> Result {
-        if removal.level < 2 && (self.keep || self.nodes.len() > 1) {
+        if !removal.is_klamm && (self.keep || self.nodes.len() > 1) {
             return Err(CliError::failed_with_tip(
-                "this cluster cannot keep replicas off a leaving node: it has nodes of an older klamm, or is Kafka",
-                "upgrade all nodes, or remove one node at a time, without --keep",
+                "Kafka cannot keep replicas off a leaving node",
+                "remove one node at a time, without --keep",
             ));
         }
         if !self.force {
@@ -181,8 +181,8 @@ impl Remove {
 
     /// Adds what the new plan does to the racks to `racks`.
     fn check_new_plan(&self, removal: &Removal, made: &Made, racks: &mut RackLoss) -> Result {
-        // Before level 2, a move that was given up is the only sign of `--cancel`.
-        let most = if removal.level >= 2 { ATTEMPTS } else { 1 };
+        // With Kafka, a move that was given up is the only sign of `--cancel`.
+        let most = if removal.is_klamm { ATTEMPTS } else { 1 };
         let is_futile = |planned: &&Planned| {
             made.get(&planned.name())
                 .is_some_and(|(_, attempts)| *attempts >= most)
@@ -248,7 +248,7 @@ impl Remove {
 async fn ask_to_stop(client: &Client, nodes: &[BrokerId], removal: &Removal) -> Result {
     let mut running = nodes.to_vec();
     running.retain(|node| !removal.stopped.contains(node));
-    if removal.level >= 2 {
+    if removal.is_klamm {
         client.retire(nodes).await?;
     } else if let [node] = running[..] {
         pass_on_only_vote(client, node).await?;

@@ -62,8 +62,6 @@ impl Token {
         let security = match (token.needs_configuration, client.options()) {
             (true, _) => Security::Configured,
             (false, options) if options.tls.is_some() => Security::Created,
-            // Nodes before level 1 of `klamm.version` do not say how they are secured.
-            (false, options) if options.credentials.is_some() => Security::Configured,
             (false, _) => Security::None,
         };
         if let Some(path) = &self.to {

@@ -26,7 +26,7 @@ pub struct Alter {
     #[command(flatten)]
     entity: Entity,
     /// Set a config; can be repeated. Sizes and durations can have units
-    #[arg(long, short, alias = "add-config", short_alias = 'a', value_name = "KEY=VALUE", required_unless_present_any = ["delete_config", "append", "subtract"])]
+    #[arg(long, short, alias = "add-config", value_name = "KEY=VALUE", required_unless_present_any = ["delete_config", "append", "subtract"])]
     config: Vec<Setting>,
     /// Reset a config to its default; can be repeated
     #[arg(long, short, value_name = "KEY", value_delimiter = ',')]

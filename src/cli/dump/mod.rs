@@ -53,7 +53,7 @@ pub struct DumpArgs {
     #[arg(long, alias = "deep-iteration")]
     deep: bool,
     /// Print keys and values too
-    #[arg(long, alias = "print-data", conflicts_with = "verify")]
+    #[arg(long, conflicts_with = "verify")]
     print_data_log: bool,
     /// Format of the records [default: by the directory's name]
     #[arg(long, value_enum, value_name = "WHAT", conflicts_with = "verify")]

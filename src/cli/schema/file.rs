@@ -26,7 +26,6 @@ pub struct FileOptions {
     #[arg(
         id = "schema_format",
         long = "format",
-        alias = "type",
         value_enum,
         ignore_case = true,
         value_name = "FORMAT"

@@ -114,8 +114,6 @@ pub struct ServeArgs {
         conflicts_with = "add_scram"
     )]
     from_bucket: Option<String>,
-    #[command(flatten)]
-    choice: Choice,
     /// User of a new cluster, in the form of `kafka-storage format`; can be repeated. Without a
     /// mechanism, the user gets SCRAM-SHA-256 and SCRAM-SHA-512
     #[arg(
@@ -147,6 +145,8 @@ pub struct ServeArgs {
         default_value = "human"
     )]
     log_format: LogFormat,
+    #[command(flatten, next_help_heading = "With --from-bucket")]
+    choice: Choice,
 }
 
 /// An address to listen on.

@@ -22,7 +22,7 @@ pub struct Alter {
     #[arg(value_name = "TOPIC")]
     topic: String,
     /// Set a config; sizes and durations can have units
-    #[arg(long, short, alias = "add-config", value_name = "KEY=VALUE", value_parser = topic_setting, required_unless_present_any = ["delete_config", "partitions"])]
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = topic_setting, required_unless_present_any = ["delete_config", "partitions"])]
     config: Vec<Setting>,
     /// Reset a config to the broker's default
     #[arg(long, short, value_name = "KEY", value_delimiter = ',')]

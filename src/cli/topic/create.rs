@@ -34,7 +34,7 @@ pub struct Create {
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// Topic configuration; sizes and times can have units
-    #[arg(long, short, alias = "add-config", value_name = "KEY=VALUE", value_parser = topic_setting)]
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = topic_setting)]
     config: Vec<Setting>,
     /// Brokers of each partition: replicas of one partition joined by ':', partitions by ','
     #[arg(long, value_name = "1:2,2:3", value_parser = assignment, conflicts_with_all = ["partitions", "replication_factor"])]

@@ -112,7 +112,7 @@ impl Reassign {
             facts.check_room(&plan.moves)?;
         }
         moves::warn_of(&plan.racks);
-        moves::warn_of_lower_min_isr(client, facts.level, &plan.moves).await?;
+        moves::warn_of_lower_min_isr(client, facts.is_klamm, &plan.moves).await?;
         let answer = Reassigned {
             changed: !self.dry_run,
             effort: Effort::of(&plan.moves, self.rate.or(facts.rate)),
@@ -130,7 +130,7 @@ impl Reassign {
         }
         note(answer.effort.text());
         let started = client
-            .start_moves(facts.level, Action::Reassign, self.rate, &answer.moves)
+            .start_moves(facts.is_klamm, Action::Reassign, self.rate, &answer.moves)
             .await?;
         if !self.no_wait {
             moves::follow(client, started, &answer.moves, &[]).await?;

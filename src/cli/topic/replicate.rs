@@ -48,7 +48,7 @@ pub struct Replicate {
     #[arg(long)]
     no_wait: bool,
     /// Show the new replicas, their bytes and their time; change nothing
-    #[arg(long, alias = "plan")]
+    #[arg(long)]
     dry_run: bool,
 }
 
@@ -78,8 +78,11 @@ impl Replicate {
             plan.racks.check_stopped_nodes()?;
         }
         moves::warn_of(&plan.racks);
-        let derived = DerivedMinIsr::of(client, facts.level, names.iter().copied()).await?;
-        moves::warn_of_lower_min_isr(client, facts.level, &plan.moves).await?;
+        let derived = match facts.is_klamm {
+            true => Some(DerivedMinIsr::of(client, names.iter().copied()).await?),
+            false => None,
+        };
+        moves::warn_of_lower_min_isr(client, facts.is_klamm, &plan.moves).await?;
         let partitions = [&plan.moves[..], &plan.under_way[..]].concat();
         let mut answer = Replicated {
             changed: !self.dry_run,
@@ -91,7 +94,7 @@ impl Replicate {
         if !self.dry_run && !answer.partitions.is_empty() {
             note(answer.effort.text());
             let started = client
-                .start_moves(facts.level, Action::Replicate, self.rate, &plan.moves)
+                .start_moves(facts.is_klamm, Action::Replicate, self.rate, &plan.moves)
                 .await?;
             if !self.no_wait {
                 moves::follow(client, started, &plan.moves, &plan.under_way).await?;

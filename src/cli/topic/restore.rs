@@ -62,7 +62,7 @@ pub struct Restore {
     #[arg(long)]
     accept_missing: bool,
     /// Replace a config of the backup; sizes and times can have units
-    #[arg(long, short, alias = "add-config", value_name = "KEY=VALUE", value_parser = topic_setting)]
+    #[arg(long, short, value_name = "KEY=VALUE", value_parser = topic_setting)]
     config: Vec<Setting>,
     /// Show what would be restored; create nothing
     #[arg(long)]

@@ -21,7 +21,6 @@ use klamm_base::ErrorCode;
 use klamm_base::metadata::access::{
     Acl, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
 };
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::ClientError;
 
 /// The number of a filter that everything passes (`ANY`).
@@ -34,8 +33,7 @@ fn text(text: &str) -> StrBytes {
 /// Whether the brokers know ACLs of subjects. Kafka and older versions of klamm do not.
 pub async fn knows_subjects(client: &Client) -> Result<bool, ClientError> {
     let broker = client.retrying(async || client.any().await).await?;
-    let levels = broker.versions().supported_features.get(KLAMM_VERSION);
-    Ok(levels.is_some_and(|it| it.max >= 1))
+    Ok(broker.versions().is_klamm())
 }
 
 /// All ACLs of the cluster, sorted.

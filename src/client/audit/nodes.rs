@@ -9,7 +9,6 @@ use super::AuditReader;
 use crate::Client;
 use crate::every_node::{NodeResponse, ask_every_node};
 use crate::times::shown;
-use klamm_base::audit::topic::SINCE_LEVEL;
 use klamm_base::ids::BrokerId;
 use klamm_base::words::plural;
 use klamm_network::connection::ClientError;
@@ -23,7 +22,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 impl NodeResponse for DescribeNodeResponse {
     const SUBJECT: &str = "the state of the nodes";
-    const LEVEL: i16 = SINCE_LEVEL;
     const PATIENCE: Duration = Duration::from_secs(5);
 
     fn sender(&self) -> (&str, BrokerId) {

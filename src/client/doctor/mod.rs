@@ -20,11 +20,10 @@ use crate::status::judgement::judge;
 use klamm_base::findings::{Filter, Finding, Kind};
 use klamm_base::ids::BrokerId;
 use klamm_network::connection::ClientError;
-use klamm_protocol::doctor::{DescribeProblemsRequest, DescribeProblemsResponse, SINCE_LEVEL};
+use klamm_protocol::doctor::{DescribeProblemsRequest, DescribeProblemsResponse};
 
 impl NodeResponse for DescribeProblemsResponse {
     const SUBJECT: &str = "the list of problems";
-    const LEVEL: i16 = SINCE_LEVEL;
     /// The node waits for its shards and for other nodes first.
     const PATIENCE: Duration = Duration::from_secs(8);
 

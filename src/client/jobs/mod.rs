@@ -12,12 +12,10 @@ pub use self::effect::{ResetEffect, deletion_warning};
 use crate::Client;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::ClientError;
 use klamm_protocol::ApiRequest;
 use klamm_protocol::jobs::{
-    DescribeJobsRequest, DescribeJobsResponse, Job, JobState, SINCE_LEVEL, SkipJobRequest,
-    SkipJobResponse,
+    DescribeJobsRequest, DescribeJobsResponse, Job, JobState, SkipJobRequest, SkipJobResponse,
 };
 use klamm_protocol::peer::VERSION;
 
@@ -200,8 +198,7 @@ impl Client {
                     return Err(refused(code.unwrap_or(ErrorCode::LeaderNotAvailable), ""));
                 };
                 let connection = self.broker(leader).await?;
-                let levels = connection.versions().supported_features.get(KLAMM_VERSION);
-                if levels.is_none_or(|it| it.max < SINCE_LEVEL) {
+                if !connection.versions().is_klamm() {
                     let message = "Kafka and older versions of klamm cannot list or skip jobs";
                     return Err(refused(ErrorCode::UnsupportedVersion, message));
                 }

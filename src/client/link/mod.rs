@@ -14,7 +14,6 @@ use kafka_protocol::error::ParseResponseErrorCode;
 
 use crate::Client;
 use klamm_base::ErrorCode;
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::ClientError;
 use klamm_protocol::ApiRequest;
 use klamm_protocol::links::{
@@ -60,8 +59,7 @@ impl Client {
         request: &R,
     ) -> Result<R::Response, ClientError> {
         let connection = self.any().await?;
-        let levels = connection.versions().supported_features.get(KLAMM_VERSION);
-        if levels.is_none_or(|it| it.max < 2) {
+        if !connection.versions().is_klamm() {
             let why = "the broker is Kafka, or an older klamm; --bootstrap-server must name the cluster that gets the copy";
             return Err(ClientError::refused_with(
                 SUBJECT,

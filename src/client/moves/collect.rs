@@ -85,7 +85,7 @@ impl Client {
         let mut facts = Facts::default();
         match self.queue_state().await? {
             Some(state) => {
-                facts.level = state.level;
+                facts.is_klamm = true;
                 facts.rate = rate_of(&state);
                 facts.metadata_offset = state.metadata_offset;
                 facts.registry_topic = state.registry_topic.to_string();

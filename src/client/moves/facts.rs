@@ -40,8 +40,8 @@ impl Room {
 
 #[derive(Default)]
 pub struct Facts {
-    /// The level of `klamm.version`. With 0, as for Kafka, the controller has no queue.
-    pub level: i16,
+    /// False for Kafka, whose controller has no queue of moves.
+    pub is_klamm: bool,
     /// The limit that the cluster applies to moves now.
     pub rate: Option<i64>,
     pub nodes: Vec<BalancedNode>,

@@ -34,8 +34,8 @@ const VOTE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What is left to do until some nodes have no replicas.
 pub struct Removal {
-    /// The level of `klamm.version`. Only from 2 on does the cluster know that nodes are leaving.
-    pub level: i16,
+    /// False for Kafka, which does not know that nodes are leaving.
+    pub is_klamm: bool,
     /// The limit that the cluster applies to moves now.
     pub rate: Option<i64>,
     /// Without the reductions.
@@ -108,7 +108,7 @@ impl Client {
                     .any(|it| it.replicas.iter().any(|id| nodes.contains(id)))
         };
         let mut facts = self.facts(has_replicas).await?;
-        while marked_at.is_some_and(|offset| facts.level >= 1 && facts.metadata_offset < offset) {
+        while marked_at.is_some_and(|offset| facts.is_klamm && facts.metadata_offset < offset) {
             sleep(INTERVAL).await;
             facts = self.facts(has_replicas).await?;
         }
@@ -118,12 +118,12 @@ impl Client {
         };
         let mut removal = Removal {
             staying: facts.nodes.iter().filter(stays).count(),
-            level: facts.level,
+            is_klamm: facts.is_klamm,
             rate: facts.rate,
             plan: Plan::default(),
             reductions: Vec::new(),
-            // Before level 2, the cluster would give a running node the replicas again.
-            may_reduce: facts.level >= 2 || stopped.len() == nodes.len(),
+            // Kafka would give a running node the replicas again.
+            may_reduce: facts.is_klamm || stopped.len() == nodes.len(),
             stopped,
             unmarked: Vec::new(),
         };
@@ -139,13 +139,7 @@ impl Client {
             holders.extend(node.holds_partitions.then_some(id));
             removal
                 .unmarked
-                .extend((facts.level >= 2 && !node.is_leaving).then_some(id));
-            if facts.level < 2 && node.is_active && node.moves_waiting > 0 {
-                return Err(MoveError::refused(
-                    format!("{refusal}: planned moves will give node {id} more replicas"),
-                    "end them first: 'klamm cluster rebalance --cancel'",
-                ));
-            }
+                .extend((facts.is_klamm && !node.is_leaving).then_some(id));
         }
         if marked_at.is_some() && !removal.unmarked.is_empty() {
             return Err(MoveError::refused(
@@ -182,7 +176,7 @@ impl Client {
         }
         let moves = removal.next_moves();
         let started = self
-            .start_moves(removal.level, Action::Remove, rate, moves)
+            .start_moves(removal.is_klamm, Action::Remove, rate, moves)
             .await?;
         if removal.plan.moves.is_empty() {
             let reduced: BTreeSet<&str> = moves.iter().map(|it| it.topic.as_str()).collect();
@@ -210,7 +204,7 @@ impl Client {
         if let Some(id) = nodes.iter().find(|id| facts.node(**id).is_none()) {
             return Err(ClientError::UnknownBroker(*id).into());
         }
-        if facts.level >= 2 {
+        if facts.is_klamm {
             return Ok(self.change_nodes(Action::Stay, nodes).await?.cancelled as usize);
         }
         let mut moving = facts.moving;
@@ -233,8 +227,7 @@ impl Client {
         }
     }
 
-    /// Takes the votes from empty leaving nodes, and waits until those that run have passed them on. Needs
-    /// level 2.
+    /// Takes the votes from empty leaving nodes, and waits until those that run have passed them on. Not for Kafka.
     pub async fn retire(&self, nodes: &[BrokerId]) -> Result<(), MoveError> {
         self.change_nodes(Action::Retire, nodes).await?;
         let deadline = Instant::now() + VOTE_TIMEOUT;

@@ -29,21 +29,15 @@ pub enum Started {
 }
 
 impl Client {
-    /// Hands moves to the controller. `level` is the cluster's level of `klamm.version`. A `rate` also applies
-    /// to earlier moves.
+    /// Hands moves to the controller. A `rate` also applies to earlier moves.
     pub async fn start_moves(
         &self,
-        level: i16,
+        is_klamm: bool,
         action: Action,
         rate: Option<i64>,
         moves: &[Planned],
     ) -> Result<Started, MoveError> {
-        if level >= 1 {
-            let action = if level >= action.level() {
-                action
-            } else {
-                Action::Reassign
-            };
+        if is_klamm {
             let moves: Vec<_> = moves.iter().map(Planned::request).collect();
             let state = self.send_moves(action, rate, &moves).await?;
             return Ok(Started::Queued(state.metadata_offset));

@@ -10,7 +10,6 @@ pub use self::report::Report;
 use crate::Client;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicId;
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_network::connection::{ClientError, ClientOptions};
 use klamm_protocol::peer::VERSION;
 use klamm_protocol::restores::{
@@ -55,12 +54,6 @@ impl Client {
     }
 
     async fn ask_for_restore(&self, request: &RestoreTopicRequest) -> Result<Attempt, ClientError> {
-        // An older node would ignore these options.
-        let has_new_option = request.is_latest
-            || request.replaces
-            || request.accepts_missing
-            || request.replicas != 0;
-        let level = if has_new_option { 4 } else { 3 };
         let patient = self.another_with(ClientOptions {
             request_timeout: PLANNING_TIMEOUT,
             ..self.options().clone()
@@ -69,8 +62,7 @@ impl Client {
         self.retrying(|| self.any()).await?;
         self.retrying(async || {
             let connection = patient.any().await?;
-            let levels = connection.versions().supported_features.get(KLAMM_VERSION);
-            if levels.is_none_or(|it| it.max < level) {
+            if !connection.versions().is_klamm() {
                 return Ok(Attempt::Unsupported);
             }
             let response = connection.send_version(request, VERSION).await?;

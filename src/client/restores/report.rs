@@ -26,8 +26,6 @@ pub struct Report<'a> {
     state: &'static str,
     /// All records that were acknowledged before this time are restored. Null if that is unknown.
     complete_to: Option<TimestampMs>,
-    /// Only nodes of release 0.5 abort the transactions that were committed after the restore point.
-    has_later_commits: bool,
     partitions: i32,
     replication_factor: i32,
     offsets: i64,
@@ -71,7 +69,6 @@ impl<'a> Report<'a> {
                 Scope::Deletion => "deletion",
             },
             complete_to: Some(begun.complete_ms).filter(|time| *time > 0),
-            has_later_commits: begun.has_later_commits,
             partitions: begun.partitions,
             replication_factor: begun.replicas,
             offsets: begun.offsets,
@@ -178,12 +175,6 @@ impl<'a> Report<'a> {
 
     fn losses(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        if self.has_later_commits {
-            lines.push(
-                "Later transactions are aborted, because some of their records may be missing."
-                    .into(),
-            );
-        }
         if self.unknown_transactions > 0 {
             lines.push(format!(
                 "It had {} with an unknown outcome. The restore aborts their records.",

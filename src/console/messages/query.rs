@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::binary::Binary;
 use super::filter::Search;
@@ -33,9 +32,6 @@ pub struct Query {
     pub search: Option<Search>,
     /// Further conditions. A message must meet all of them.
     pub also: Vec<Search>,
-    /// Pages that were opened before an upgrade send it. A key is always looked for in all partitions.
-    #[serde(rename = "everywhere")]
-    pub _everywhere: IgnoredAny,
     /// For the key and for the value.
     pub decoders: [Option<Binary>; 2],
     /// The paths of fields that each message returns, of its key and of its value.

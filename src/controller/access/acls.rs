@@ -46,7 +46,7 @@ impl Controller {
         let mut records = Vec::new();
         let mut results = Vec::with_capacity(request.creations.len());
         for creation in &request.creations {
-            let acl = read(creation, draft.klamm_version()).map(Arc::new);
+            let acl = read(creation).map(Arc::new);
             if let Ok(acl) = &acl
                 && !existing.contains(acl)
                 && new.insert(acl.clone())
@@ -125,7 +125,7 @@ fn matching(
     Ok((ids, results))
 }
 
-fn read(creation: &AclCreation, klamm_version: i16) -> Result<Acl, ApiError> {
+fn read(creation: &AclCreation) -> Result<Acl, ApiError> {
     let invalid = |what: &str, code: i8| {
         let message = format!("Invalid {what} {code}");
         ApiError::new(ErrorCode::InvalidRequest, message)
@@ -145,9 +145,6 @@ fn read(creation: &AclCreation, klamm_version: i16) -> Result<Acl, ApiError> {
         return refused(format!(
             "The only valid name for the CLUSTER resource is {CLUSTER_NAME}"
         ));
-    }
-    if *resource_type == AclResourceType::Subject as i8 && klamm_version < 1 {
-        return refused("ACLs of subjects need all nodes to be upgraded".into());
     }
     if resource_name.is_empty() {
         return refused("Invalid empty resource name".into());

@@ -36,10 +36,8 @@ impl Controller {
             if cause == MoveCause::Reassign {
                 records.extend(note_assignment(draft, topic.id, asked.partition));
             }
-            // A partition that is being copied only changes its target. A controller of level 1 would
-            // let waiting moves wait for lost replicas.
-            let cannot_wait = queued.partition.is_reassigning() || draft.klamm_version() < 2;
-            if cannot_wait || load.admits(draft, &queued) {
+            // A partition that is being copied only changes its target.
+            if queued.partition.is_reassigning() || load.admits(draft, &queued) {
                 load.add(draft, &queued);
                 records.extend(change);
             }

@@ -14,5 +14,4 @@ mod stage;
 mod tests;
 
 pub use progress::{describe, waiting_moves};
-pub use request::check_level;
 pub use share::share_requests;

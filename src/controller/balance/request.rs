@@ -22,15 +22,14 @@ impl Controller {
     /// The response has only what the metadata cannot tell afterwards.
     ///
     /// # Errors
-    /// UNSUPPORTED_VERSION if `klamm.version` is too low, INVALID_REQUEST, and those of
-    /// AlterPartitionReassignments. Nothing changes then.
+    /// INVALID_REQUEST, and those of AlterPartitionReassignments. Nothing changes then.
     pub fn balance(
         &mut self,
         draft: &MetadataImage,
         request: &BalanceRequest,
     ) -> Result<Decision<BalanceResponse>, ApiError> {
         let mut response = BalanceResponse::default();
-        let records = match check(draft, request)? {
+        let records = match check(request)? {
             Action::Describe => Vec::new(),
             Action::Rebalance => queue(draft, request, MoveCause::Rebalance)?,
             // An operator may have cancelled or replaced the share while it was planned.
@@ -95,21 +94,10 @@ impl Controller {
     }
 }
 
-/// # Errors
-/// UNSUPPORTED_VERSION if some nodes may not know the action.
-pub fn check_level(image: &MetadataImage, action: Action) -> Result<(), ApiError> {
-    if image.klamm_version() < action.level() {
-        let message = "Some nodes run an older release of klamm. Upgrade them first.";
-        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
-    }
-    Ok(())
-}
-
-fn check(draft: &MetadataImage, request: &BalanceRequest) -> Result<Action, ApiError> {
+fn check(request: &BalanceRequest) -> Result<Action, ApiError> {
     let invalid = |what: &str| ApiError::new(ErrorCode::InvalidRequest, what);
     let action = Action::from_code(request.action);
     let action = action.ok_or_else(|| invalid("The action is unknown."))?;
-    check_level(draft, action)?;
     ApiError::check_limit(request.nodes.len(), MAX_NODES, "nodes")?;
     ApiError::check_limit(request.moves.len(), MAX_MOVES, "moves")?;
     let mut seen = HashSet::new();

@@ -31,7 +31,7 @@ pub(crate) fn first_own_producer_id(random: u64) -> Option<MetadataRecord> {
 }
 
 impl Controller {
-    /// Empty unless the cluster still counts from 0. Needs level 2 of `klamm.version`.
+    /// Empty unless the cluster still counts from 0.
     pub(crate) fn separate_producer_ids(&mut self, draft: &MetadataImage) -> Vec<MetadataRecord> {
         let below = draft.next_producer_id();
         let raise = first_own_producer_id(self.random.next_u64());
@@ -92,7 +92,7 @@ mod tests {
             next: 3000,
         };
         crate::testing::apply(&mut image, &[counted]);
-        let records = controller.level_records(&image, 2);
+        let records = controller.convert_metadata(&image).records;
         crate::testing::apply(&mut image, &records);
         assert_eq!(image.shared_producer_ids(), 3000);
         assert!(OWN_IDS.contains(&image.next_producer_id()));

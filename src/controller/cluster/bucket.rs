@@ -8,24 +8,23 @@ use std::sync::Arc;
 
 use crate::Controller;
 use crate::decision::Decision;
+use klamm_base::ApiError;
 use klamm_base::ids::{BrokerId, TopicId};
 use klamm_base::metadata::deleted_topics::DeletedTopic;
 use klamm_base::metadata::uploads::Claim;
 use klamm_base::metadata::{MetadataImage, MetadataRecord, PartitionChange};
-use klamm_base::{ApiError, ErrorCode};
 use klamm_protocol::bucket::{
     ChangeBucketRequest, ChangeBucketResponse, UploadCommit, WholePartition,
 };
 
 /// # Errors
-/// STALE_BROKER_EPOCH; UNSUPPORTED_VERSION before level 2 of `klamm.version`.
+/// STALE_BROKER_EPOCH.
 pub(crate) fn change_bucket(
     draft: &MetadataImage,
     request: &ChangeBucketRequest,
 ) -> Result<Decision<ChangeBucketResponse>, ApiError> {
     Controller::check_broker_epoch(draft, request.broker_id, request.broker_epoch)?;
-    let cluster = draft.cluster().filter(|_| draft.klamm_version() >= 2);
-    let cluster = cluster.ok_or(ErrorCode::UnsupportedVersion)?;
+    let cluster = draft.cluster().expect("it has a registered broker");
     let mut records = Vec::new();
     let may_claim = request.replaces_claim || draft.bucket().claim().is_none();
     if let Some(token) = request.claim.filter(|_| may_claim) {

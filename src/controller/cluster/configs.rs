@@ -18,7 +18,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::config_levels::check_level;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP, code_and_text};
 use crate::partitions::elr::{clear_elrs, has_isr};
 use crate::topics::audit_topic;
@@ -197,21 +196,12 @@ impl Controller {
             return Err(ApiError::new(ErrorCode::InvalidConfig, message));
         }
         let elr_enabled = draft.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0;
-        if let Some(change) = changes
-            .iter()
-            .find(|c| c.name == MIN_INSYNC_REPLICAS)
-            .filter(|_| elr_enabled)
-        {
+        if elr_enabled && changes.iter().any(|c| c.name == MIN_INSYNC_REPLICAS) {
             let refuse = |message: &str| Err(ApiError::new(ErrorCode::InvalidConfig, message));
             match resource {
                 Resource::Broker => {
                     return refuse(
                         "Broker-level min.insync.replicas cannot be altered while ELR is enabled.",
-                    );
-                }
-                Resource::BrokerDefault if change.value.is_none() && draft.klamm_version() < 2 => {
-                    return refuse(
-                        "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.",
                     );
                 }
                 Resource::Topic => {
@@ -223,7 +213,6 @@ impl Controller {
             }
         }
         check_exists(draft, kind, name)?;
-        check_level(draft, changes.iter().map(|it| &*it.name))?;
         if kind == ResourceType::Topic {
             audit_topic::check_changes(draft, name, &changes, &self.config.audit)?;
             coordinator_topics::check_changes(name, &changes, &self.config.http)?;

@@ -44,6 +44,7 @@ impl ClusterSettings {
         let brokers = holders.count() + image.unregistered_nodes();
         let mut settings = settings.with_replication_factor(brokers, staying);
         differences.retain(|difference| !settings.overrides(difference));
+        // The conversion of older metadata compares this rule with the one before it.
         if image.klamm_version() >= 2 {
             if let Some((own, (_, published))) = nodes.last_mut().zip(image.defaults_of(id)) {
                 own.started_with = &published.values;
@@ -111,7 +112,7 @@ impl Controller {
     /// when this node stops setting their keys.
     ///
     /// # Errors
-    /// STALE_BROKER_EPOCH; UNSUPPORTED_VERSION before level 1 of `klamm.version`.
+    /// STALE_BROKER_EPOCH.
     pub fn publish_defaults(
         &self,
         draft: &MetadataImage,
@@ -119,9 +120,6 @@ impl Controller {
     ) -> Result<Decision<PublishDefaultsResponse>, ApiError> {
         let broker_id = request.broker_id;
         let broker = Self::check_broker_epoch(draft, broker_id, request.broker_epoch)?;
-        if draft.klamm_version() < 1 {
-            return Err(ErrorCode::UnsupportedVersion.into());
-        }
         let before = draft.defaults_of(broker_id);
         let directory = before.map(|(directory, _)| directory);
         let directory = directory.or(broker.log_dirs.first().copied());

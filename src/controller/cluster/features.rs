@@ -13,7 +13,6 @@ use crate::decision::{Decision, code_and_text};
 use crate::partitions::elr::clear_elrs;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::metadata::features::{KLAMM_VERSION, supported};
 use klamm_base::metadata::{
     ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, MetadataImage,
@@ -121,10 +120,6 @@ impl Controller {
             KLAMM_VERSION if level < present => {
                 return refuse("The metadata may contain records that lower levels do not know.");
             }
-            KLAMM_VERSION if level > present => {
-                records.extend(self.level_records(draft, level));
-                return Ok(());
-            }
             ELIGIBLE_LEADER_REPLICAS_VERSION if level != present => {
                 self.switch_elr(draft, level, records)
             }
@@ -172,10 +167,10 @@ impl Controller {
     /// switch.
     fn switch_elr(&self, draft: &MetadataImage, level: i16, records: &mut Vec<MetadataRecord>) {
         if level > 0 {
-            let set = |name: &str, value: Option<String>| MetadataRecord::Config {
+            let remove = |name: &str| MetadataRecord::Config {
                 resource: ConfigResource::new(ResourceType::Broker, name),
                 key: MIN_INSYNC_REPLICAS.into(),
-                value: value.map(Into::into),
+                value: None,
             };
             let of_brokers = draft
                 .configs()
@@ -184,14 +179,8 @@ impl Controller {
             records.extend(
                 of_brokers
                     .filter(|(name, _)| !name.is_empty())
-                    .map(|(name, _)| set(name, None)),
+                    .map(|(name, _)| remove(name)),
             );
-            let stored = draft.configs().get(ResourceType::Broker, "");
-            if draft.klamm_version() < 2 && !stored.contains_key(MIN_INSYNC_REPLICAS) {
-                // From level 2 on, the nodes agree on the value without a stored one.
-                let value = self.topic_defaults.min_insync_replicas.value(SAFE_REPLICAS);
-                records.push(set("", Some(value.to_string())));
-            }
         }
         clear_elrs(draft.topics().iter_by_id().map(|t| &**t), |_| true, records);
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod bucket;
 pub(crate) mod configs;
+mod conversion;
 pub(crate) mod defaults;
 pub(crate) mod describe_quorum;
 pub(crate) mod features;

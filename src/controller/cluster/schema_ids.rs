@@ -1,19 +1,14 @@
 //! Stores the highest ids of the schema registry.
 
 use crate::decision::Decision;
+use klamm_base::ApiError;
 use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord};
-use klamm_base::{ApiError, ErrorCode};
 use klamm_protocol::schema_ids::{KeepSchemaIdsRequest, KeepSchemaIdsResponse};
 
-/// # Errors
-/// UNSUPPORTED_VERSION before level 2 of `klamm.version`.
 pub(crate) fn keep_schema_ids(
     draft: &MetadataImage,
     request: &KeepSchemaIdsRequest,
 ) -> Result<Decision<KeepSchemaIdsResponse>, ApiError> {
-    if draft.klamm_version() < 2 {
-        return Err(ErrorCode::UnsupportedVersion.into());
-    }
     // Each record can take the room that a later one needs.
     let mut after = draft.clone();
     let mut records = Vec::new();

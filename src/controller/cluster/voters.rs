@@ -71,7 +71,7 @@ impl Controller {
     }
 
     /// # Errors
-    /// UNSUPPORTED_VERSION before level 1 of `klamm.version`; DUPLICATE_VOTER and VOTER_NOT_FOUND as in
+    /// DUPLICATE_VOTER and VOTER_NOT_FOUND as in
     /// Kafka; REQUEST_TIMED_OUT if a new voter is not ready; INVALID_REQUEST for all other refusals.
     pub fn alter_voter(
         &self,
@@ -79,10 +79,6 @@ impl Controller {
         quorum: &QuorumDescription,
         request: &AlterVoterRequest,
     ) -> Result<Decision<AlterVoterResponse>, ApiError> {
-        if draft.klamm_version() < 1 {
-            let message = "Voters can be changed by hand only after all nodes are upgraded.";
-            return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
-        }
         let voting = u8::try_from(request.voting)
             .ok()
             .and_then(Voting::from_code);

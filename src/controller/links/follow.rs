@@ -9,7 +9,6 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Records, changed_meanwhile, invalid, same_link};
-use crate::config_levels::check_level;
 use crate::decision::MAX_RECORDS_PER_USER_OP;
 use crate::topics::create_topics::{NewNames, check_name};
 use crate::{Controller, overrides};
@@ -94,12 +93,6 @@ impl Controller {
         asked: &MirrorChange,
         mut mirror: MirrorTopic,
     ) -> Records {
-        if draft.klamm_version() < 3 {
-            return Err(invalid(
-                "It can be copied again when all nodes of the cluster are upgraded and have run."
-                    .into(),
-            ));
-        }
         if !self.config.log.delete_topic_enable {
             return Err(invalid(
                 "A new copy deletes the topic here, and delete.topic.enable is false.".into(),
@@ -200,10 +193,7 @@ impl Controller {
                 i64::MAX
             }
         });
-        let known = draft
-            .links()
-            .mirror(topic.id)
-            .filter(|_| before < after && draft.klamm_version() >= 3)?;
+        let known = draft.links().mirror(topic.id).filter(|_| before < after)?;
         let mirror = MirrorTopic {
             purged_to_ms: known.purged_to_ms.max(now.saturating_sub(before)),
             ..MirrorTopic::clone(known)
@@ -236,7 +226,6 @@ impl Controller {
             .map(|(key, value)| (&**key, Some(&**value)))
             .collect();
         let changes = alter::replace(Resource::Topic, &self.settings, &current, &values)?;
-        check_level(draft, changes.iter().map(|it| &*it.name))?;
         self.check_uploads(draft, &topic.name, &changes)?;
         let records = changes.into_iter().map(|change| MetadataRecord::Config {
             resource: resource.clone(),

@@ -24,8 +24,7 @@ type Records = Result<Vec<MetadataRecord>, ApiError>;
 
 impl Controller {
     /// # Errors
-    /// UNSUPPORTED_VERSION before level 2 of `klamm.version`, RESOURCE_NOT_FOUND for an unknown link, and
-    /// INVALID_REQUEST. Nothing changes then.
+    /// RESOURCE_NOT_FOUND for an unknown link, and INVALID_REQUEST. Nothing changes then.
     pub fn change_links(
         &mut self,
         draft: &MetadataImage,
@@ -119,10 +118,6 @@ impl Controller {
 /// # Errors
 /// Why no link with this name can be created.
 pub fn check_new_link(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
-    if image.klamm_version() < 2 {
-        let message = "Links work when all nodes of the cluster are upgraded and have run. `klamm cluster status` shows the nodes.";
-        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
-    }
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let begins_plainly = name.starts_with(|first: char| first.is_ascii_alphanumeric());
     if !begins_plainly || name.len() > MAX_NAME_BYTES || !name.bytes().all(is_plain) {

@@ -79,7 +79,7 @@ pub(super) fn cancel(draft: &MetadataImage, request: &ChangeLinksRequest) -> Rec
 }
 
 pub(super) fn force(draft: &MetadataImage, request: &ChangeLinksRequest) -> Records {
-    let told = request.topics.iter().filter(|_| draft.klamm_version() >= 3);
+    let told = request.topics.iter();
     let ends: HashMap<TopicId, &[i64]> = told.map(|it| (it.topic_id, &it.ends[..])).collect();
     change_all(draft, request, true, |mirror, asked| {
         (!mirror.is_promoted()).then(|| MirrorTopic {

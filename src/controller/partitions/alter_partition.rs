@@ -10,7 +10,7 @@
 //!
 //! With the tagged field [`SUCCESSOR`], the leader also hands over.
 //!
-//! From level 1 of `klamm.version` on, a partition with the tagged field [`DELETED_BEFORE`] reports a
+//! A partition with the tagged field [`DELETED_BEFORE`] reports a
 //! deletion of records instead, and its ISR is ignored. With [`SOURCE_START`], the source of a mirror has
 //! deleted them.
 
@@ -170,7 +170,7 @@ fn alter(
     let successor = tagged_offset(&data.unknown_tagged_fields, SUCCESSOR);
     let change = scope.change(data.partition_index, partition, active, |b| {
         let stays = !partition.removing().contains(&sender);
-        let b = if stays { b.awaiting_flush(false) } else { b };
+        let b = if stays { b.flushed() } else { b };
         b.election(scope.election())
             .isr(isr)
             .caught_up(successor.and_then(|id| BrokerId::try_from(id).ok()))

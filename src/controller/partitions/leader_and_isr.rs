@@ -49,11 +49,6 @@ impl<'a> TopicScope<'a> {
         self.unclean_leader_election
     }
 
-    /// Whether partitions without an eligible replica get the leader with the best log.
-    pub fn compares_logs(&self) -> bool {
-        self.elr_enabled && self.draft.klamm_version() >= 1
-    }
-
     /// The replicas that the leader needs in the ISR to commit records.
     pub fn min_isr(&self, partition: &PartitionRegistration) -> usize {
         self.min_isr.required(partition.settled_replicas())
@@ -82,8 +77,7 @@ impl<'a> TopicScope<'a> {
     }
 
     pub fn leader_state(&self, partition: &PartitionRegistration) -> LeaderState {
-        // The leaders of earlier releases do not hand over.
-        if self.draft.klamm_version() < 4 || has_bug(Bug::EarlyHandOver) {
+        if has_bug(Bug::EarlyHandOver) {
             return LeaderState::Replaceable;
         }
         match self.draft.broker(partition.leader) {
@@ -136,9 +130,7 @@ impl<'a> TopicScope<'a> {
         let builder = builder.drained(&avoided);
         let builder = builder.leader_state(self.leader_state(partition));
         let builder = builder.follower_reads(self.has_follower_reads);
-        // The leaders of earlier releases do not confirm a flush.
-        let builder = builder.awaiting_flush(self.draft.klamm_version() >= 2);
-        shape(builder.comparing_logs(self.compares_logs()))
+        shape(builder)
             .build()
             .map(|change| MetadataRecord::PartitionChange(Box::new(change)))
     }

@@ -30,8 +30,7 @@ pub async fn watch(shared: &Arc<Shared>, concerns: &Concerns) {
         let begun = Instant::now();
         let (voters, members) = (shared.voters(), port.member_keys());
         let witnesses = reachability::witnesses(shared.key, &voters, &members);
-        let is_known = shared.machine.image().klamm_version() >= 2;
-        if is_known && !witnesses.is_empty() && !has_bug(Bug::UnreachableControllerLeads) {
+        if !witnesses.is_empty() && !has_bug(Bug::UnreachableControllerLeads) {
             turn += 1;
             let was_unreachable = port.is_unreachable();
             let callbacks = check(shared, &witnesses, turn).await;

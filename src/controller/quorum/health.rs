@@ -73,7 +73,7 @@ pub enum Trouble {
     NoSpace = 2,
     /// The member has committed entries that the leader does not have.
     Conflict = 3,
-    /// The other nodes cannot connect to the member. Needs level 2 of `klamm.version`.
+    /// The other nodes cannot connect to the member.
     Unreachable = 4,
 }
 

@@ -61,7 +61,6 @@ pub struct Poll {
     last: Option<LogId>,
     answered: BTreeSet<VoterKey>,
     granted: BTreeSet<VoterKey>,
-    /// Voters of older versions are no witnesses.
     witnesses: BTreeMap<VoterKey, Witness>,
 }
 

@@ -39,9 +39,9 @@ pub enum Request {
     Heartbeat(Heartbeat),
     /// The sender leads and asks the receiver to take the lead.
     TakeLead,
-    /// The sender cannot do its work. Needs level 1 of `klamm.version`.
+    /// The sender cannot do its work.
     Report(Trouble),
-    /// Asks the receiver to connect to the sender. Needs level 2 of `klamm.version`.
+    /// Asks the receiver to connect to the sender.
     Callback,
 }
 
@@ -61,7 +61,7 @@ impl Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     pub term: u64,
-    /// `None` from older versions.
+    /// A tagged field.
     pub news: Option<LeaderNews>,
 }
 
@@ -102,7 +102,7 @@ pub enum Response {
     },
     PreVote {
         is_granted: bool,
-        /// `None` from older versions.
+        /// A tagged field.
         witness: Option<Witness>,
     },
     Heartbeat(HeartbeatResponse),
@@ -118,7 +118,7 @@ pub struct HeartbeatResponse {
     pub term: u64,
     /// First offset that the member has not applied.
     pub applied_end: u64,
-    /// `None` from older versions.
+    /// A tagged field.
     pub news: Option<MemberNews>,
 }
 
@@ -451,7 +451,7 @@ impl Envelope<Response> {
     }
 }
 
-/// Ends a message with a tagged field, which older versions ignore.
+/// Ends a message with a tagged field.
 fn with_news(mut out: Vec<u8>, news: &dyn Fn(&mut WireWriter<'_>)) -> Vec<u8> {
     WireWriter::new(&mut out).tagged(&[(NEWS, true, news)]);
     out

@@ -112,9 +112,6 @@ fn concerns_ended(shared: &Shared) -> bool {
 }
 
 fn report(shared: &Arc<Shared>, trouble: Trouble) {
-    if shared.machine.image().klamm_version() < 1 {
-        return;
-    }
     let mut voters: BTreeSet<VoterKey> = shared.voters().into_iter().flatten().collect();
     // A node in conflict may not know the current voters.
     voters.extend(shared.state.lock().contradicted_by);

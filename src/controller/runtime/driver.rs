@@ -29,6 +29,7 @@ use klamm_base::ErrorCode;
 use klamm_base::config::Settings;
 use klamm_base::events::{Event, Kind};
 use klamm_base::ids::BrokerId;
+use klamm_base::metadata::features::LOWEST_KLAMM_VERSION;
 use klamm_base::metadata::{Applied, MetadataImage, MetadataRecord, RecordBatch};
 use klamm_base::metrics::controller::ControllerMetrics;
 use klamm_base::tasks::{Subtasks, spawn_vital};
@@ -208,7 +209,15 @@ impl Driver {
             probes.start(probe(self.peers.clone(), suspect));
         }
         let (mut pace, mut seq) = (Pace::default(), image.last_seq());
+        let is_outdated = image.klamm_version() < LOWEST_KLAMM_VERSION;
         drop(image);
+        if is_outdated
+            && !self
+                .round(&mut controller, Some(conversion()), &mut probes)
+                .await?
+        {
+            return Ok(End::LeadershipLost);
+        }
         loop {
             let upkeep = self.upkeep().await?;
             if !self.leads() {
@@ -380,6 +389,14 @@ async fn probe(peers: Arc<Peers>, suspect: Suspect) -> (Suspect, Probe) {
         returned.await;
     }
     (suspect, found)
+}
+
+/// The conversion of older metadata, as a request of the controller to itself.
+fn conversion() -> Submission {
+    Submission {
+        is_change: false,
+        decide: Box::new(|controller, at| Decided::internal(controller.convert_metadata(at.draft))),
+    }
 }
 
 /// The decision about a probed broker, as a request of the controller to itself.

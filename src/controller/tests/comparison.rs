@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use kafka_protocol::messages::ElectLeadersRequest;
 
+use crate::cluster::own_level::level_record;
 use crate::testing::{Origin, World, registration, settings};
 use crate::{Controller, Decision, UNCLEAN_LEADER_ELECTION};
+use klamm_base::metadata::PartitionChange;
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::metadata::{MetadataRecord, PartitionRegistration, ResourceType};
 use klamm_protocol::fields::ByTopic;
@@ -212,23 +214,29 @@ fn node_that_stays_away_leaves_the_isr_before_those_that_return() {
 }
 
 #[test]
-fn level_rises_when_the_last_old_node_is_upgraded() {
+fn conversion_waits_for_no_old_node_and_forgets_the_last_leader() {
     let mut world = World::new(&[1, 2]);
-    let name = KLAMM_VERSION.into();
-    world.take(Decision::atomic(
-        vec![MetadataRecord::FeatureLevel { name, level: 0 }],
-        (),
-    ));
+    world.take(Decision::atomic(vec![level_record(0)], ()));
     let mut old = registration(3, &world.cluster_id(), 1);
     old.features
         .retain(|feature| *feature.name != *KLAMM_VERSION);
     assert_eq!(world.register(&old, Origin::Network).error_code, 0);
-    world.beat(3, true, false);
-    pass(&mut world, 5, &[1, 2]);
-    assert_eq!(world.image.klamm_version(), 0);
-    world.start(3, 2);
-    world.settle();
+    world.create_on("t", &[&[1, 2, 3]]);
+    let offline = MetadataRecord::PartitionChange(Box::new(PartitionChange {
+        topic_id: world.image.topic("t").unwrap().id,
+        leader: Some(-1),
+        isr: Some([].into_iter().collect()),
+        last_known_elr: Some([1].into_iter().collect()),
+        ..Default::default()
+    }));
+    world.take(Decision::atomic(vec![offline], ()));
+
+    let conversion = world.controller.convert_metadata(&world.image);
+    world.take(conversion);
     assert_eq!(world.image.klamm_version(), 4);
+    let partition = &world.image.topic("t").unwrap().partitions[0];
+    assert!(partition.last_known_elr().is_empty());
     let old = old.with_incarnation_id(uuid::Uuid::from_u128(3));
-    assert_ne!(world.register(&old, Origin::SameProcess).error_code, 0);
+    let refused = world.register(&old, Origin::SameProcess).error_code;
+    assert_eq!(refused, klamm_base::ErrorCode::UnsupportedVersion.code());
 }

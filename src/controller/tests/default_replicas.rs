@@ -3,6 +3,7 @@
 use kafka_protocol::messages::UnregisterBrokerRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 
+use crate::cluster::own_level::level_record;
 use crate::decision::Decision;
 use crate::testing::{World, config, topic};
 use crate::{ClusterSettings, MIN_INSYNC_REPLICAS, overrides};
@@ -10,7 +11,6 @@ use klamm_base::ErrorCode;
 use klamm_base::config::describe::{describe, describe_topic};
 use klamm_base::config::settings::Source;
 use klamm_base::config::{Overrides, Resource, Settings};
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::metadata::{MetadataRecord, ResourceType};
 
 fn default_topic(name: &str) -> CreatableTopic {
@@ -44,13 +44,18 @@ fn commit(world: &mut World, record: MetadataRecord) {
     world.take(Decision::atomic(vec![record], ()));
 }
 
-/// Three brokers as release `3a4fe06` has left them.
+/// Three brokers as release 0.3 has left them.
 fn released() -> World {
     let mut world = World::new(&[1, 2, 3]);
-    let name = KLAMM_VERSION.into();
-    commit(&mut world, MetadataRecord::FeatureLevel { name, level: 1 });
+    commit(&mut world, level_record(1));
     world.set(ResourceType::Broker, "", MIN_INSYNC_REPLICAS, "1");
     world
+}
+
+fn convert(world: &mut World) {
+    let conversion = world.controller.convert_metadata(&world.image);
+    world.take(conversion);
+    assert_eq!(world.image.klamm_version(), 4);
 }
 
 #[test]
@@ -174,14 +179,10 @@ fn node_applies_its_own_lower_minimum_only_after_it_has_published_it() {
 }
 
 #[test]
-fn topics_keep_their_minimum_in_an_upgrade() {
+fn conversion_keeps_the_minimum_of_each_topic() {
     let mut world = released();
-    world.create(default_topic("stored"));
-    assert_eq!(
-        min_isr(&world, "stored"),
-        (2, Source::Topic),
-        "for old nodes"
-    );
+    let two = vec![config(MIN_INSYNC_REPLICAS, Some("2"))];
+    world.create(default_topic("stored").with_configs(two));
     world.create(with_replicas("two", 2));
     world.create(default_topic("lowered"));
     let deletion = MetadataRecord::Config {
@@ -189,9 +190,7 @@ fn topics_keep_their_minimum_in_an_upgrade() {
         key: MIN_INSYNC_REPLICAS.into(),
         value: None,
     };
-    commit(&mut world, deletion.clone());
-    world.settle();
-    assert_eq!(world.image.klamm_version(), 4);
+    convert(&mut world);
     assert_eq!(min_isr(&world, "stored"), (2, Source::Topic));
     assert_eq!(min_isr(&world, "two"), (1, Source::Default));
     assert_eq!(min_isr(&world, "lowered"), (1, Source::Topic));
@@ -203,25 +202,45 @@ fn topics_keep_their_minimum_in_an_upgrade() {
 }
 
 #[test]
-fn upgrade_lets_the_files_apply_to_new_topics_only() {
+fn conversion_lets_the_files_apply_to_new_topics_only() {
     let mut world = released();
     for id in [1, 2, 3] {
         world.publish(id, &[(MIN_INSYNC_REPLICAS, "2")]);
     }
     world.create(with_replicas("old", 2));
-    world.settle();
+    convert(&mut world);
     world.create(with_replicas("new", 2));
     assert_eq!(min_isr(&world, "old"), (1, Source::Topic));
     assert_eq!(min_isr(&world, "new"), (2, Source::StaticBroker));
 }
 
 #[test]
-fn upgrade_keeps_a_chosen_default() {
+fn conversion_keeps_a_chosen_default() {
     let mut world = released();
     world.set(ResourceType::Broker, "", MIN_INSYNC_REPLICAS, "3");
     world.create(default_topic("t"));
-    world.settle();
+    convert(&mut world);
     assert_eq!(min_isr(&world, "t"), (3, Source::DynamicDefaultBroker));
+}
+
+#[test]
+fn interrupted_conversion_has_the_same_result() {
+    let with_topic = || {
+        let mut world = released();
+        world.create(default_topic("t"));
+        world
+    };
+    let mut whole = with_topic();
+    let records = whole.controller.convert_metadata(&whole.image).records;
+    assert!(records.len() > 2, "{records:?}");
+    for committed in 0..records.len() {
+        let mut world = with_topic();
+        world.take(Decision::divisible(records[..committed].to_vec(), ()));
+        convert(&mut world);
+        assert_eq!(min_isr(&world, "t"), (1, Source::Topic), "{committed}");
+        world.create(default_topic("new"));
+        assert_eq!(min_isr(&world, "new"), (2, Source::Default), "{committed}");
+    }
 }
 
 #[test]

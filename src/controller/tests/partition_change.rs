@@ -447,31 +447,21 @@ fn isr_is_preferred_to_elr() {
 }
 
 #[test]
-fn last_known_leader_is_elected_when_isr_and_elr_are_empty() {
-    let empty = Before {
+fn without_an_eligible_replica_a_choice_needs_a_comparison_of_logs() {
+    let empty = || Before {
         isr: &[],
         last_known: &[1],
         leader: -1,
         ..BEFORE
     };
-    assert_eq!(change(Before { ..empty }, ASK), "1@101 [1] []/[]!");
-    assert_eq!(
-        change(
-            Before { ..empty },
-            Ask {
-                alive: &[2, 3],
-                ..ASK
-            }
-        ),
-        "nothing",
-        "the last known leader is not active"
-    );
-    let unclean = Ask {
-        alive: &[2, 3],
+    let unclean = |alive| Ask {
+        alive,
         election: Election::Unclean,
         ..ASK
     };
-    assert_eq!(change(empty, unclean), "2@101 [2] []/[]!");
+    assert_eq!(change(empty(), ASK), "nothing");
+    assert_eq!(change(empty(), unclean(&[2, 3])), "nothing");
+    assert_eq!(change(empty(), unclean(&[2])), "2@101 [2] []/[]!");
     let sole = Before {
         replicas: &[1],
         isr: &[1],

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 
-use klamm_base::audit::topic::{self, AUDIT, CREATION_TAG, SINCE_LEVEL};
+use klamm_base::audit::topic::{self, AUDIT, CREATION_TAG};
 use klamm_base::config::Overrides;
 use klamm_base::config::alter::Change;
 use klamm_base::config::def::audit::AuditConfig;
@@ -14,16 +14,13 @@ use klamm_base::{ApiError, ErrorCode};
 /// # Errors
 /// INVALID_TOPIC_EXCEPTION for any other topic with this name.
 pub(crate) fn configs_of(
-    draft: &MetadataImage,
     asked: &CreatableTopic,
     config: &AuditConfig,
 ) -> Result<Option<Overrides>, ApiError> {
     if asked.name.as_str() != AUDIT {
         return Ok(None);
     }
-    if !asked.unknown_tagged_fields.contains_key(&CREATION_TAG)
-        || draft.klamm_version() < SINCE_LEVEL
-    {
+    if !asked.unknown_tagged_fields.contains_key(&CREATION_TAG) {
         let message =
             format!("The name {AUDIT} is reserved for the audit log, which the nodes create.");
         return Err(ApiError::new(ErrorCode::InvalidTopicException, message));

@@ -60,7 +60,7 @@ impl Controller {
         };
         if is_last {
             tracing::info!(topic = %topic.name, "adding replicas to the last partition; each then has {factor}");
-            if let Some(record) = self.min_isr_after_raise(draft, topic, factor) {
+            if let Some(record) = self.min_isr_after_raise(draft, topic) {
                 // The ELRs depend on the old value.
                 clear_elrs(std::iter::once(topic), has_isr, &mut records);
                 records.push(record);
@@ -145,15 +145,13 @@ impl Controller {
         &self,
         draft: &MetadataImage,
         topic: &TopicImage,
-        factor: usize,
     ) -> Option<MetadataRecord> {
         let configs = draft.configs().get(ResourceType::Topic, &topic.name);
         let current = configs.get(MIN_INSYNC_REPLICAS);
         let wanted = match &*topic.name {
             TRANSACTION_STATE => self.config.transaction.state_log_min_isr.to_string(),
             SHARE_GROUP_STATE => self.config.share.state_topic_min_isr.to_string(),
-            _ if current.is_some() => return None,
-            _ => self.own_min_isr(draft, factor)?.to_owned(),
+            _ => return None,
         };
         (current != Some(&wanted)).then(|| MetadataRecord::Config {
             resource: ConfigResource::new(ResourceType::Topic, topic.name.clone()),

@@ -19,18 +19,16 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::coordinator_topics;
 use super::replica_placement;
+use crate::Controller;
 use crate::balance_notes::note_assignment;
-use crate::config_levels::check_level;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
 use crate::partitions::leader_and_isr::default_dir;
 use crate::partitions::manual_assignment::{check_manual_assignment, check_uncordoned};
 use crate::topics::audit_topic;
-use crate::{Controller, MIN_INSYNC_REPLICAS};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::audit;
 use klamm_base::config::describe::describe_topic;
-use klamm_base::config::replicas::{MinIsr, SAFE_REPLICAS};
 use klamm_base::config::{Overrides, alter};
 use klamm_base::metadata::balance::ALL_PARTITIONS;
 use klamm_base::metadata::{
@@ -109,18 +107,13 @@ impl Controller {
             .iter()
             .map(|c| (&*c.name, c.value.as_deref()))
             .collect();
-        let of_audit_log = audit_topic::configs_of(draft, topic, &self.config.audit)?;
+        let of_audit_log = audit_topic::configs_of(topic, &self.config.audit)?;
         let is_audit_log = of_audit_log.is_some();
         let mut configs =
             of_audit_log.map_or_else(|| alter::new_topic(&self.settings, &asked), Ok)?;
-        check_level(draft, configs.keys().map(String::as_str))?;
         coordinator_topics::complete(&topic.name.0, &mut configs, &self.config.http)?;
         let assignments = self.assign(draft, topic)?;
         let replicas = assignments.first().map_or(0, |p| p.replicas.len());
-        if let Some(min_isr) = self.own_min_isr(draft, replicas) {
-            let key = configs.entry(MIN_INSYNC_REPLICAS.to_owned());
-            key.or_insert_with(|| min_isr.to_owned());
-        }
         let random = self.random.uuid();
         let topic_id = if is_audit_log {
             audit::topic::id_from(random)
@@ -223,19 +216,6 @@ impl Controller {
                 })
             })
             .collect()
-    }
-
-    /// The `min.insync.replicas` that a topic with this number of replicas must store, because older
-    /// nodes do not derive it. Before level 2 of `klamm.version`, every cluster has a dynamic default
-    /// of 1 from the start, so that value counts as not chosen.
-    pub(crate) fn own_min_isr(
-        &self,
-        draft: &MetadataImage,
-        replicas: usize,
-    ) -> Option<&'static str> {
-        let is_chosen = self.topic_defaults.min_insync_replicas != MinIsr::Set(1)
-            || self.settings.is_set_by_all(MIN_INSYNC_REPLICAS);
-        (draft.klamm_version() < 2 && replicas >= SAFE_REPLICAS && !is_chosen).then_some("2")
     }
 }
 

@@ -73,10 +73,7 @@ impl Controller {
         topic: &TopicImage,
         now: TimestampMs,
     ) -> Option<MetadataRecord> {
-        if draft.klamm_version() < 4
-            || draft.own_claim().is_none()
-            || !draft.bucket().has_room_for_deletion()
-        {
+        if draft.own_claim().is_none() || !draft.bucket().has_room_for_deletion() {
             return None;
         }
         // A restore that was given up must not hide its original.

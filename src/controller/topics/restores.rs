@@ -22,16 +22,13 @@ use klamm_protocol::restores::{
 
 impl Controller {
     /// # Errors
-    /// UNSUPPORTED_VERSION before level 3 of `klamm.version`, and those of CreateTopics.
+    /// Those of CreateTopics.
     pub(crate) fn begin_restore(
         &mut self,
         draft: &MetadataImage,
         request: &BeginRestoreRequest,
         now: TimestampMs,
     ) -> Result<Decision<BeginRestoreResponse>, ApiError> {
-        if draft.klamm_version() < 3 {
-            return Err(ErrorCode::UnsupportedVersion.into());
-        }
         let (starts, ends) = (&request.starts, &request.ends);
         ApiError::check_limit(ends.len(), MAX_RECORDS_PER_USER_OP, "partitions")?;
         if starts.len() != ends.len()

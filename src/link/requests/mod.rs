@@ -19,7 +19,6 @@ use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_controller::{ControllerHandle, check_new_link, find_link};
-use klamm_network::connection::has_provider;
 use klamm_protocol::links::{
     Action, AffectedTopic, AlterLinksRequest, AlterLinksResponse, ChangeLinksRequest, MirrorChange,
     Note,
@@ -116,14 +115,6 @@ impl Links {
             change.source_cluster_id.clone_from(&link.source_cluster_id);
             Some(&**link)
         };
-        if (request.recopies
-            || action == Action::Recopy
-            || request.login.as_ref().is_some_and(has_provider))
-            && image.klamm_version() < 3
-        {
-            let message = "This works when all nodes of the cluster are upgraded and have run. `klamm cluster status` shows the nodes.";
-            return Err(ApiError::new(ErrorCode::UnsupportedVersion, message).into());
-        }
         let mut plan = Plan::default();
         match action {
             Action::Create | Action::Alter => {

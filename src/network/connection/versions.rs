@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::protocol::VersionRange;
 
+use klamm_base::metadata::features::{KLAMM_VERSION, LOWEST_KLAMM_VERSION};
 use klamm_protocol::{ApiMessage, ApiRequest};
 
 /// The levels of a feature, either supported by a broker or finalized in the cluster (KIP-584).
@@ -35,6 +36,12 @@ pub fn ours<R: ApiRequest>() -> VersionRange {
 }
 
 impl ServerVersions {
+    /// Whether the broker has klamm's own APIs. Releases before 0.6 count as other brokers.
+    pub fn is_klamm(&self) -> bool {
+        let levels = self.supported_features.get(KLAMM_VERSION);
+        levels.is_some_and(|it| it.max >= LOWEST_KLAMM_VERSION)
+    }
+
     pub fn new(response: &ApiVersionsResponse) -> Self {
         let levels = |min, max| Levels { min, max };
         Self {

@@ -14,7 +14,6 @@ use crate::connection::{Address, ClientError, ClientOptions, Connection, Resolve
 use crate::security::tls::TlsClient;
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::peer::{Member, PeerHelloRequest, PeerProofRequest, VERSION};
 
@@ -58,7 +57,7 @@ pub fn open<'a>(
             tls,
             resolver: resolver.clone(),
             connect_timeout: CONNECT_TIMEOUT,
-            // A whole answer to a follower's fetch.
+            // A whole frame of a replication stream.
             reserved_bytes: 16 << 20,
             ..ClientOptions::default()
         };
@@ -190,11 +189,7 @@ pub(super) fn refused(connection: &Connection, code: ErrorCode, message: &str) -
 /// The id of the cluster at the other end; `None` if the broker is too old to have one. klamm tells it without a
 /// login, and before it has joined its cluster.
 pub async fn cluster_id_at(connection: &Connection) -> Result<Option<String>, ClientError> {
-    if connection
-        .versions()
-        .supported_features
-        .contains_key(KLAMM_VERSION)
-    {
+    if connection.versions().is_klamm() {
         return Ok(Some(greet(connection, -1).await?.cluster_id));
     }
     if connection.version_of::<MetadataRequest>()? < 2 {

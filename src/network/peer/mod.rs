@@ -16,6 +16,7 @@ pub mod kept_secret;
 mod names;
 mod notices;
 pub mod occupant;
+pub mod old_releases;
 pub mod own_address;
 mod port_check;
 pub mod recall;
@@ -508,6 +509,14 @@ impl Peers {
         purpose: Purpose,
         connection_number: i64,
     ) -> Result<Uuid, ClientError> {
+        if !connection.versions().is_klamm() {
+            self.report_old_release(greeted.node_id);
+            return Err(refused(
+                connection,
+                ErrorCode::UnsupportedVersion,
+                old_releases::OLD_RELEASE,
+            ));
+        }
         let Some(secret) = self.secret.get() else {
             let message = "this node has no cluster secret (cluster.secret)";
             let code = ErrorCode::ClusterAuthorizationFailed;

@@ -10,7 +10,7 @@ use klamm_base::ids::BrokerId;
 /// What answers at an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occupant {
-    /// A node of this cluster. The id of its process is nil for klamm before level 1.
+    /// A node of this cluster.
     Member { id: BrokerId, process_id: Uuid },
     /// A node that is looking for a cluster, with the number by which it recognizes itself.
     Joining(Uuid),

@@ -107,10 +107,7 @@ impl Peers {
             let process = state.processes.get(&id).copied();
             (process, state.addresses.get(id).cloned())
         };
-        let is_known = match process_id.is_nil() {
-            true => address.is_none() || address == known_address,
-            false => known_process == Some(process_id),
-        };
+        let is_known = known_process == Some(process_id);
         if let Some(known) = known_address.filter(|_| !is_known && !has_bug(Bug::CopyReplacesNode))
         {
             let verdict = self.visit(&known).await.judge(id, process_id, is_unfenced);

@@ -7,9 +7,6 @@ use foldhash::HashSet;
 
 use klamm_base::metadata::access::principals::GROUP;
 
-/// The level of `klamm.version` from which all nodes pass groups on and obey their ACLs.
-pub const SINCE_LEVEL: i16 = 4;
-
 /// Invariant: both fields have the same principals, such as `Group:payments`.
 #[derive(Debug, Default)]
 pub struct Groups {

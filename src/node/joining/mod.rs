@@ -32,6 +32,7 @@ use klamm_base::tasks::join_all;
 use klamm_network::connection::{Address, ClientError, Connection, Resolver};
 use klamm_network::peer::handshake::{Greeted, Introduction, address_of, greet, introduce, open};
 use klamm_network::peer::kept_secret::KeptSecret;
+use klamm_network::peer::old_releases::OLD_RELEASE;
 use klamm_network::peer::own_address::is_loopback;
 use klamm_network::peer::secret::Secrets;
 use klamm_network::security::tls::TlsClient;
@@ -186,6 +187,9 @@ impl Joiner<'_> {
         let Found::Member(connection, greeted) = found else {
             return Err(Refusal::Now("the node has left its cluster".into()));
         };
+        if !connection.versions().is_klamm() {
+            return Err(Refusal::Final(StartError::NotAdmitted(OLD_RELEASE.into())));
+        }
         let ip = connection.local().map(|local| local.ip().to_canonical());
         let own = self.listeners.for_nodes(ip.filter(|ip| !ip.is_loopback()));
         let proven = self.secret.get();

@@ -9,7 +9,6 @@ use tokio::time::sleep;
 
 use super::follower::Views;
 use klamm_base::ApiError;
-use klamm_base::metadata::MetadataImage;
 use klamm_broker::Broker;
 use klamm_protocol::schema_ids::{HighestId, KeepSchemaIdsRequest};
 
@@ -17,10 +16,6 @@ use klamm_protocol::schema_ids::{HighestId, KeepSchemaIdsRequest};
 const DELAY: Duration = Duration::from_secs(1);
 /// Most contexts in one request.
 const CONTEXTS: usize = 100;
-
-pub fn can_be_kept(image: &MetadataImage) -> bool {
-    image.klamm_version() >= 2
-}
 
 /// Stores those of the ids that the metadata lacks.
 pub async fn keep(broker: &Broker, ids: &[(&str, i32)]) -> Result<(), ApiError> {
@@ -37,7 +32,7 @@ pub async fn keep(broker: &Broker, ids: &[(&str, i32)]) -> Result<(), ApiError> 
             broker_id: broker.id,
             ids: lacking.collect(),
         };
-        if can_be_kept(&image) && !request.ids.is_empty() {
+        if !request.ids.is_empty() {
             broker.controller.keep_schema_ids(request).await?;
             broker.catch_up().await;
         }
@@ -49,7 +44,6 @@ pub async fn keep(broker: &Broker, ids: &[(&str, i32)]) -> Result<(), ApiError> 
 /// node that stopped in between. Never returns.
 pub async fn keep_all(broker: &Broker, views: &Views) {
     let mut views = views.subscribe();
-    broker.metadata.wait_until(can_be_kept).await;
     // No writer stores the ids of an earlier release, so the first attempt does not wait for one.
     let mut pause = Duration::ZERO;
     loop {

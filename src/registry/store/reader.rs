@@ -123,7 +123,7 @@ impl Reader {
         let broker = self.node.broker();
         let leads = |image: &MetadataImage| {
             let first = image.topic(&self.name).and_then(|it| it.partition(0));
-            ids::can_be_kept(image) && first.is_some_and(|it| it.leader == broker.id)
+            first.is_some_and(|it| it.leader == broker.id)
         };
         broker.metadata.wait_until(leads).await;
         self.start();

@@ -63,11 +63,6 @@ impl Writer {
     ) -> BoxFuture<'a, Result<Option<Arc<View>>, Error>> {
         Box::pin(async move {
             let broker = reader.node.broker();
-            if broker.metadata.image().klamm_version() < 1 {
-                return Err(errors::storage(
-                    "The schema registry is read-only until every node of the cluster is upgraded.",
-                ));
-            }
             if let Some(mirror) = broker.metadata.image().active_mirror(&reader.name) {
                 return Err(errors::not_permitted(format!(
                     "The schemas are a mirror of link {0}, so this registry is read-only. Send changes to the registry of the source, or run `klamm link promote {0}`.",

@@ -41,9 +41,7 @@ impl ReplicaManager {
         let is_eligible_anywhere = partitions.any(|(_, p)| is_eligible(p));
         ReportReplicasRequest {
             incomplete: ByTopic::group(incomplete),
-            has_crashed: image.klamm_version() >= 3
-                && is_eligible_anywhere
-                && self.logs.has_crashed(),
+            has_crashed: is_eligible_anywhere && self.logs.has_crashed(),
             ..self.report(registration.epoch)
         }
     }

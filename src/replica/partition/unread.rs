@@ -30,12 +30,12 @@ impl Partition {
         self.state.try_lock_for(LOCK_PATIENCE)
     }
 
-    /// Without the next records. `None` unless this replica leads, or `may_follow` is set.
-    pub fn log_facts(&self, may_follow: bool) -> Option<LogFacts> {
+    /// Without the next records. `None` unless this replica leads.
+    pub fn log_facts(&self) -> Option<LogFacts> {
         let state = self.try_lock()?;
         let log = state.log.as_ref()?;
         let config = log.config();
-        if !(may_follow || state.role.is_leader()) || config.is_being_restored() {
+        if !state.role.is_leader() || config.is_being_restored() {
             return None;
         }
         let limit = |value: i64| if config.cleanup_delete { value } else { -1 };

@@ -269,7 +269,7 @@ impl Manifest {
                 w.bool(txn.is_aborted);
             });
             if let Some(origin) = &self.origin {
-                // Release 0.5 expects commits, and missing tombstones, only below these offsets.
+                // Two reserved offsets.
                 w.i64(self.end);
                 w.i64(if self.is_compacted { self.end } else { 0 });
                 w.str(&origin.cluster_id);

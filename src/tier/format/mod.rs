@@ -16,7 +16,6 @@ use bytes::Bytes;
 
 use klamm_base::metadata::{DecodeError, WireReader, WireWriter};
 
-/// Version 1 of manifests and snapshots needs level 3 of `klamm.version`.
 const NEWEST_VERSION: u8 = 1;
 
 /// Why an object cannot be used.

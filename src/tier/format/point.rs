@@ -68,7 +68,7 @@ impl Saved {
         w.i64(self.end);
         w.option(self.behind, |w, behind| {
             w.i64(behind.complete_ms);
-            // Release 0.5 aborts the commits from this offset on.
+            // A reserved offset.
             w.i64(self.end);
         });
         w.list(&self.tail, |w, part| {

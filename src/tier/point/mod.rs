@@ -64,11 +64,6 @@ fn nodes_of(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
 }
 
 impl Tier {
-    /// Whether all nodes know restore points.
-    pub(crate) fn has_points(&self) -> bool {
-        self.broker.metadata.image().klamm_version() >= 3
-    }
-
     /// `None` if the node does not answer in time, or refuses.
     async fn ask_step(
         self: &Arc<Self>,

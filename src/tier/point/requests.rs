@@ -131,12 +131,6 @@ impl Tier {
         self: &Arc<Self>,
         request: RunBackupRequest,
     ) -> Result<RunBackupResponse, ApiError> {
-        if !self.has_points() {
-            return Err(ApiError::new(
-                ErrorCode::UnsupportedVersion,
-                "restore points need this version of klamm on all nodes",
-            ));
-        }
         let keeper = self.broker.metadata.image().controller_id();
         if self.is_controller() {
             return self.accept(&request);

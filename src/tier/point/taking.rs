@@ -93,7 +93,7 @@ pub(super) fn obstacle_of(outcome: &Outcome) -> Option<String> {
 
 impl Tier {
     pub(crate) fn is_keeper(&self) -> bool {
-        self.has_points() && self.is_controller() && self.is_owner()
+        self.is_controller() && self.is_owner()
     }
 
     /// Never returns.
@@ -157,9 +157,7 @@ impl Tier {
             (keeper.confirmed, keeper.checked)
         };
         let is_due = checked.is_none_or(|at| at.elapsed() >= CHECK_SPACING);
-        let Some((_, time)) =
-            confirmed.filter(|_| is_due && self.broker.metadata.image().klamm_version() >= 4)
-        else {
+        let Some((_, time)) = confirmed.filter(|_| is_due) else {
             return Ok(());
         };
         let check = Check {

@@ -203,9 +203,6 @@ impl Tier {
 
     /// The partition in the oldest restore point; `None` while none of its objects may be deleted.
     pub(crate) fn oldest_uploads(&self, folder: Folder, led: &Led) -> Option<Arc<Uploads>> {
-        if !self.has_points() {
-            return led.state.uploads.clone();
-        }
         let announced = self.points.announced.lock();
         let oldest = announced.oldest.1.get(&folder).cloned();
         // During a purge, no restore point is in progress.

@@ -22,19 +22,7 @@ pub(super) fn check_names(
     request: &RestoreTopicRequest,
     registry_topic: &str,
 ) -> Result<Option<TopicId>, ApiError> {
-    if image.klamm_version() < 3 {
-        return Err(refused(
-            "A restore of a topic needs this version of klamm on all nodes.".into(),
-        ));
-    }
     let (source, name) = (&request.source, &request.name);
-    let has_new_option = request.is_latest || request.replaces || request.accepts_missing;
-    if has_new_option && image.klamm_version() < 4 {
-        return Err(refused(
-            "--latest, --replace and --accept-missing need this version of klamm on all nodes."
-                .into(),
-        ));
-    }
     for topic in [source, name] {
         validate_topic_name(topic)?;
         if coordinator_topics::content(topic).is_some() {

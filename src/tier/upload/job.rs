@@ -187,15 +187,13 @@ impl Job {
     ) -> Result<ManifestSummary, JobError> {
         let sequence = draft.sequence;
         let manifest = draft.manifest.as_mut().expect("it is new");
-        if self.tier.has_points() || manifest.origin.is_some() {
-            manifest.origin = Some(Origin {
-                cluster_id: self.tier.broker.replicas.logs.cluster_id().into(),
-                written_ms: self.tier.broker.record_time(),
-            });
-            for (name, page) in manifest.seal(|| self.new_name(state, sequence)) {
-                let path = self.folder.path(Object::new(name, Kind::Page));
-                self.tier.put(path, page.encode()).await?;
-            }
+        manifest.origin = Some(Origin {
+            cluster_id: self.tier.broker.replicas.logs.cluster_id().into(),
+            written_ms: self.tier.broker.record_time(),
+        });
+        for (name, page) in manifest.seal(|| self.new_name(state, sequence)) {
+            let path = self.folder.path(Object::new(name, Kind::Page));
+            self.tier.put(path, page.encode()).await?;
         }
         let name = self.new_name(state, sequence);
         let path = self.folder.path(Object::new(name, Kind::Manifest));

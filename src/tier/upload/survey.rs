@@ -127,12 +127,9 @@ impl Tier {
         let interval = self.interval();
         led.patience = if led.has_schemas {
             interval.min(SCHEMAS_INTERVAL) * 9 / 10
-        } else if self.has_points() {
+        } else {
             // Otherwise, each interval would have two uploads.
             interval.saturating_mul(5) / 4
-        } else {
-            // An upload takes time.
-            interval.saturating_mul(9) / 10
         };
         led.observe(state, now);
     }

@@ -48,7 +48,7 @@ fn offsets(api: &Api) -> Value {
 /// Lets a group reject the first jobs. `login` has the options of the commands.
 fn reject(at: &Terminal, group: &str, count: usize, login: &str) {
     at.ok(&format!(
-        "config alter --group {group} -a errors.deadletterqueue.topic.name=dlq.jobs {login}"
+        "config alter --group {group} --config errors.deadletterqueue.topic.name=dlq.jobs {login}"
     ));
     at.ok(&format!(
         "consume jobs --share-group {group} --from-beginning --reject -n {count} {login}"

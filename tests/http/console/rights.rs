@@ -52,7 +52,7 @@ fn every_route_checks_rights() {
     let at = Terminal::at(&node);
     at.file("password", "secret");
     at.ok(
-        "config alter --group workers -a errors.deadletterqueue.topic.name=dlq.jobs \
+        "config alter --group workers --config errors.deadletterqueue.topic.name=dlq.jobs \
            --user admin --password-file password --mechanism PLAIN",
     );
     let login = "--user admin --password-file password --mechanism PLAIN";

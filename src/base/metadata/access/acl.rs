@@ -40,8 +40,7 @@ codes! {
         TransactionalId = 5 "TRANSACTIONAL_ID",
         DelegationToken = 6 "DELEGATION_TOKEN",
         User = 7 "USER",
-        /// Of the schema registry. Kafka does not have it, so its number is far from Kafka's. Needs level 1
-        /// of `klamm.version`.
+        /// Of the schema registry. Kafka does not have it, so its number is far from Kafka's.
         Subject = 100 "SUBJECT",
     }
 }

@@ -10,7 +10,7 @@ use crate::metadata::wire::{DecodeError, Reader, Writer};
 const STATE: u64 = 0;
 const MOVE: u64 = 1;
 const ASSIGNED_BY_HAND: u64 = 2;
-/// Written only while a node is leaving, so never before level 2 of `klamm.version`.
+/// Written only while a node is leaving.
 const STATE_WITH_LEAVING: u64 = 3;
 
 pub fn write_balance(w: &mut Writer<'_>, record: &BalanceRecord) {

@@ -13,7 +13,7 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::time::millis;
 use klamm_base::{ApiError, ErrorCode};
-use klamm_controller::balance::{check_level, describe, waiting_moves};
+use klamm_controller::balance::{describe, waiting_moves};
 use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, MAX_MOVES, RequestedMove};
 
 pub fn handle(cx: &Context, request: BalanceRequest) -> Reply<BalanceResponse> {
@@ -88,7 +88,6 @@ fn admit(cx: &Context, request: &BalanceRequest) -> Result<Action, ApiError> {
     ApiError::check_limit(request.moves.len(), MAX_MOVES, "moves")?;
     let action = Action::from_code(request.action).filter(|it| *it != Action::Share);
     let action = action.ok_or(ErrorCode::InvalidRequest)?;
-    check_level(&cx.broker().metadata.image(), action)?;
     if action != Action::Describe {
         cx.session.check_cluster(AclOperation::Alter)?;
     }

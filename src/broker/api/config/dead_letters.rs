@@ -54,7 +54,6 @@ pub fn on_alteration(
         return Ok(());
     }
     let owner = current.next_owner(session, topic)?;
-    // Controllers of older versions do not know the key, so it is sent only if it is needed.
     if owner.is_some() || current.owner.is_some() {
         let config = incremental_alter_configs_request::AlterableConfig::default()
             .with_name(OWNER_KEY.into())

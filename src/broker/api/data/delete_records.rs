@@ -152,8 +152,7 @@ async fn record(broker: &Broker, mut deleted: Vec<&mut Deleted>, deadline: Insta
             .as_ref()
             .is_some_and(|it| it.for_metadata.is_some())
     });
-    let image = Arc::clone(&broker.metadata.image());
-    if deleted.is_empty() || image.klamm_version() < 1 || has_bug(Bug::UnsyncedLogStart) {
+    if deleted.is_empty() || has_bug(Bug::UnsyncedLogStart) {
         return;
     }
     let key = |it: &Unfinished| (it.partition.topic_id(), it.partition.name().partition);
@@ -190,11 +189,9 @@ async fn replicated(
         let image = broker.metadata.image();
         let topic = image.topic_by_id(partition.topic_id());
         let registration = topic.and_then(|topic| topic.partition(partition.name().partition));
-        // Until level 1, the other replicas learn of the deletion only from their leader.
-        let in_sync = registration.filter(|_| image.klamm_version() >= 1);
         let counts = |id| {
             image.broker(id).is_some_and(|broker| !broker.fenced)
-                && in_sync.is_none_or(|it| it.isr.contains(&id))
+                && registration.is_none_or(|it| it.isr.contains(&id))
         };
         let low_watermark = partition.low_watermark(counts)?;
         if low_watermark >= offset {

@@ -32,9 +32,7 @@ impl FetchRoute {
             return None;
         }
         let is_isolated = broker.is_isolated();
-        // Followers of the first release reject consumers.
-        let may_redirect =
-            !rack.is_empty() && !is_near && !is_isolated && image.klamm_version() >= 1;
+        let may_redirect = !rack.is_empty() && !is_near && !is_isolated;
         let consumer = may_redirect.then(|| RemoteConsumer {
             rack: rack.into(),
             listener: cx.session.listener.clone(),

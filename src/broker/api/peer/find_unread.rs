@@ -6,5 +6,5 @@ use klamm_protocol::doctor::{FindUnreadRequest, FindUnreadResponse};
 
 pub fn handle(cx: &Context, request: FindUnreadRequest) -> Reply<FindUnreadResponse> {
     let broker = cx.broker().clone();
-    Reply::later(async move { broker.find_unread(request, false).await })
+    Reply::later(async move { broker.find_unread(request).await })
 }

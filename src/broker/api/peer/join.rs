@@ -69,6 +69,7 @@ async fn admit(
     session: &Session,
     request: JoinClusterRequest,
 ) -> Result<JoinClusterResponse, Refusal> {
+    super::membership::check_release(session, -1)?;
     let broker = &session.broker;
     let invalid = |message: &str| (ErrorCode::InvalidRequest, message.to_owned());
     let Some(origin) = origin(session) else {
@@ -132,7 +133,7 @@ fn check_protection(broker: &Broker, request: &JoinClusterRequest) -> Result<(),
     let checked = match Protection::parse(&request.protection) {
         Some(joining) => broker.check_protection_of(&joining),
         None if broker.protection().is_secured() => {
-            Err("this version of klamm is too old to join a secured cluster; upgrade it".into())
+            Err("the cluster is secured, and the node has not said how it is secured itself".into())
         }
         None => Ok(()),
     };

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use crate::Broker;
-use crate::api::session::ProvenNode;
+use crate::api::session::{ProvenNode, Session};
 use klamm_base::ErrorCode;
 use klamm_base::concerns::Concern;
 use klamm_base::deliberate_bug::{Bug, has_bug};
@@ -21,14 +21,14 @@ use klamm_base::metadata::BrokerRegistration;
 use klamm_network::connection::Address;
 use klamm_network::peer::COPY_ADVICE;
 use klamm_network::peer::occupant::Verdict;
+use klamm_network::peer::old_releases::{OLD_RELEASE, is_old_release};
 use klamm_network::peer::own_address::is_loopback;
 use klamm_protocol::peer::Member;
 
 /// The error code and the message for the user of the other node.
 pub(super) type Refusal = (ErrorCode, String);
 
-/// What a process says about itself. The ids of its directory and process are nil for klamm before
-/// level 1.
+/// What a process says about itself.
 pub(super) struct Claim {
     /// −1 for a process that claims to be no member.
     pub id: BrokerId,
@@ -43,8 +43,24 @@ pub(super) struct Claim {
     pub from: IpAddr,
 }
 
+/// Refuses a node of release 0.5 or earlier. `id` is −1 if it is no member.
+pub(super) fn check_release(session: &Session, id: BrokerId) -> Result<(), Refusal> {
+    if !session
+        .software()
+        .is_some_and(|it| is_old_release(&it.version))
+    {
+        return Ok(());
+    }
+    if id >= 0 {
+        session.broker.peers.report_old_release(id);
+    }
+    Err((ErrorCode::UnsupportedVersion, OLD_RELEASE.into()))
+}
+
 /// Accepts a process, and records its address. Returns the leader if the process must call it.
-pub(super) async fn check(broker: &Broker, claim: Claim) -> Result<Option<Member>, Refusal> {
+pub(super) async fn check(session: &Session, claim: Claim) -> Result<Option<Member>, Refusal> {
+    check_release(session, claim.id)?;
+    let broker = &*session.broker;
     if claim.id < 0 {
         return Ok(None);
     }
@@ -105,9 +121,8 @@ fn has_id(broker: &Broker, id: BrokerId) -> bool {
 
 fn is_member(broker: &Broker, claim: &Claim) -> bool {
     let keys = broker.controller.quorum().member_keys();
-    let is_directory = |dir| claim.directory_id.is_nil() || claim.directory_id == dir;
     keys.iter()
-        .any(|key| key.id == claim.id && is_directory(key.dir))
+        .any(|key| key.id == claim.id && key.dir == claim.directory_id)
 }
 
 /// Rejects a process while another one is, or may be, the same node.

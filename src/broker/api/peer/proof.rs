@@ -70,7 +70,7 @@ pub fn handle(cx: &Context, request: PeerProofRequest) -> Reply<PeerProofRespons
     };
     let session = cx.session.clone();
     Reply::alone(async move {
-        match membership::check(&session.broker, claim).await {
+        match membership::check(&session, claim).await {
             Ok(leader) => {
                 session.broker.peers.own().reached_at(session.local.ip());
                 session.set_node(node);

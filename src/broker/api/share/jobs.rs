@@ -12,7 +12,6 @@ use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_coordinator::group::record::owned;
 use klamm_coordinator::share_state::record::ShareKey;
-use klamm_protocol::jobs::SINCE_LEVEL;
 
 /// A partition on whose group and topic the client has this right, and the configs of the group.
 fn find(
@@ -25,10 +24,6 @@ fn find(
     admit(session, operation, group)?;
     session.check(operation, Topic, topic)?;
     let image = session.broker.metadata.image();
-    if image.klamm_version() < SINCE_LEVEL {
-        let message = "the cluster has nodes of an older version; upgrade all of them first";
-        return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
-    }
     let topic = image
         .topic(topic)
         .filter(|it| it.partition(partition).is_some());

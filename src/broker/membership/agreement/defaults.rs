@@ -20,10 +20,10 @@ const UNPUBLISHED_REPORTED_AFTER: Duration = Duration::from_secs(30);
 const DIFFERENT: &str = "different-defaults";
 const UNKNOWN: &str = "unknown-defaults";
 
-/// The other nodes that can publish their defaults and have never done so.
+/// The other nodes that have never published their defaults.
 pub(super) fn unpublished(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
     let others = image.brokers().keys().copied().filter(|id| *id != own);
-    let is_missing = |id: &BrokerId| image.klamm_version() >= 1 && image.defaults_of(*id).is_none();
+    let is_missing = |id: &BrokerId| image.defaults_of(*id).is_none();
     others.filter(is_missing).collect()
 }
 
@@ -35,7 +35,7 @@ pub(super) async fn publish(broker: &Broker) {
         values.insert(PUBLISHED_AS.into(), broker.protection().to_text());
     }
     let is_due = |image: &MetadataImage| match image.defaults_of(broker.id) {
-        _ if image.klamm_version() < 1 || image.broker(broker.id).is_none() => false,
+        _ if image.broker(broker.id).is_none() => false,
         Some((_, published)) => published.values != values,
         None if values.contains_key(CORDONED_LOG_DIRS) => true,
         None => is_protected || image.brokers().len() > 1 || !image.defaults().is_empty(),

@@ -1,5 +1,4 @@
 //! What the nodes of a cluster must agree on: the time, the defaults of topics, and the security.
-//! Nodes compare none of them before level 1 of `klamm.version`.
 
 mod clocks;
 mod defaults;

@@ -12,7 +12,7 @@ const MOST: usize = 6;
 /// The other nodes, in ascending order.
 pub(super) fn others(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
     let brokers = image.brokers().values();
-    let others = brokers.filter(|it| it.id != own && image.klamm_version() >= 1);
+    let others = brokers.filter(|it| it.id != own);
     choose(others.map(|it| (it.id, it.rack.as_deref(), it.fenced)))
 }
 

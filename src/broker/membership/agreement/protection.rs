@@ -65,10 +65,8 @@ impl Broker {
     /// the next start would compare itself with an earlier one.
     pub async fn wait_for_published_protection(&self) {
         let own = Some(self.protection().clone()).filter(Protection::is_secured);
-        let is_published = |image: &MetadataImage| {
-            image.klamm_version() < 1
-                || published(image, self.id).filter(Protection::is_secured) == own
-        };
+        let is_published =
+            |image: &MetadataImage| published(image, self.id).filter(Protection::is_secured) == own;
         let _ = timeout(PUBLISHING, self.metadata.wait_until(is_published)).await;
     }
 

@@ -38,7 +38,7 @@ impl Progress {
     }
 }
 
-/// Adds the result of the last review to a report. Needs level 3 of `klamm.version`.
+/// Adds the result of the last review to a report.
 pub(super) fn add_to(report: &mut ReportReplicasRequest, broker: &Broker) {
     let progress = broker.replication.progress.lock();
     report.failing = ByTopic::group(progress.failing.iter().copied());

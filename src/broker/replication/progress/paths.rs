@@ -46,8 +46,7 @@ impl<'a> Paths<'a> {
             self.suspects.entry(id).or_default();
         }
         let image = self.broker.metadata.image();
-        self.suspects
-            .retain(|id, _| image.klamm_version() >= 3 && image.is_active(*id));
+        self.suspects.retain(|id, _| image.is_active(*id));
     }
 
     pub fn unreached(&self) -> Vec<BrokerId> {

@@ -13,17 +13,18 @@ use klamm_replica::partition::Partition;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The response of another node; `None` if there is none. Nodes of older releases are not asked.
+/// The response of another node; `None` if there is none.
 pub(super) async fn ask(
     broker: &Broker,
     node: BrokerId,
     request: &ReadReplicaRequest,
 ) -> Option<ReadReplicaResponse> {
-    let is_askable = {
-        let image = broker.metadata.image();
-        image.klamm_version() >= 1 && image.broker(node).is_some_and(|it| !it.fenced)
-    };
-    if !is_askable {
+    if broker
+        .metadata
+        .image()
+        .broker(node)
+        .is_none_or(|it| it.fenced)
+    {
         return None;
     }
     let connecting = broker.peers.connection(node, Purpose::Repair);

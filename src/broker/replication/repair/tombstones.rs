@@ -67,8 +67,7 @@ async fn round(broker: &Broker) {
                 overdue.push(&*questions[*at].0);
             }
         }
-        // During an upgrade, no node is asked.
-        if !overdue.is_empty() && broker.metadata.image().klamm_version() >= 1 {
+        if !overdue.is_empty() {
             concerns.push((node.to_string(), concern(broker.id, *node, &overdue)));
         }
     }

@@ -48,7 +48,7 @@ impl Leadership {
         ))
     }
 
-    /// One for each partition of a topic in a request. Administrators and releases up to 0.4 send none.
+    /// One for each partition of a topic in a request. Administrators send none.
     pub(crate) fn sent_with(topic: &WritableTxnMarkerTopic) -> Vec<Self> {
         let field = topic.unknown_tagged_fields.get(&MARKER_EPOCHS_TAG);
         let epochs = field.and_then(|field| MarkerEpochs::get(&mut field.clone(), 0).ok());

@@ -12,7 +12,7 @@ use crate::error::{CliError, Result};
 use crate::moves::{self, DerivedMinIsr};
 use crate::output::{self, Format, Table, note, or_dash};
 use klamm_base::config::balance::DEFAULT_RATE;
-use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, SAFE_REPLICAS};
+use klamm_base::config::replicas::MIN_INSYNC_REPLICAS;
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
 use klamm_client::moves::rebalance::{Plan, REFUSAL};
@@ -34,7 +34,7 @@ Examples:
 )]
 pub struct Rebalance {
     /// Show the moves, their bytes and their time; change nothing
-    #[arg(long, alias = "plan")]
+    #[arg(long)]
     dry_run: bool,
     /// Give each partition at least this many replicas, or fail; from 3 on, the default of min.insync.replicas is 2
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
@@ -95,12 +95,12 @@ impl Rebalance {
             .iter()
             .filter(|it| it.replicas.len() > it.replicas_before.len());
         let raised: BTreeSet<&str> = raised.map(|it| it.topic.as_str()).collect();
-        let derived = DerivedMinIsr::of(client, state.level, raised.into_iter()).await?;
+        let derived = DerivedMinIsr::of(client, raised.into_iter()).await?;
         self.execute(client, &state, &answer.plan.moves).await?;
-        if let Some(derived) = derived.filter(|_| !self.no_wait) {
+        if !self.no_wait {
             answer.min_insync_replicas_set = derived.raised(client).await?;
         }
-        self.conclude(client, state.level, answer, format).await
+        self.conclude(client, answer, format).await
     }
 
     /// Shows the moves of an earlier plan. No new plan follows, because it would undo a `--cancel`.
@@ -113,7 +113,7 @@ impl Rebalance {
         if self.rate.is_some() && !self.dry_run {
             // `Rebalance` would end the wait of new nodes.
             client
-                .start_moves(state.level, Action::Reassign, self.rate, &[])
+                .start_moves(true, Action::Reassign, self.rate, &[])
                 .await?;
             state.rate = self.rate.unwrap_or(state.rate);
         }
@@ -137,31 +137,16 @@ impl Rebalance {
             "The moves have finished, or were cancelled. Running the command again makes a new plan.",
         );
         state.moves_left = 0;
-        self.conclude(
-            client,
-            state.level,
-            self.answer(&state, Plan::default()),
-            format,
-        )
-        .await
+        self.conclude(client, self.answer(&state, Plan::default()), format)
+            .await
     }
 
     /// Prints the result. Fails if `--raise` is incomplete.
-    async fn conclude(
-        &self,
-        client: &Client,
-        level: i16,
-        mut answer: Rebalanced,
-        format: Format,
-    ) -> Result {
+    async fn conclude(&self, client: &Client, answer: Rebalanced, format: Format) -> Result {
         let mut verdict = Ok(());
         if let Some(least) = self.raise.map(usize::from) {
             let topics = client.metadata(Topics::All, false).await?.topics;
             verdict = raise::check_replicas(client, &topics, least, &answer.plan.moves).await;
-            if verdict.is_ok() && !self.no_wait && least >= SAFE_REPLICAS && level < 2 {
-                let set = &mut answer.min_insync_replicas_set;
-                verdict = raise::set_min_isr(client, &topics, set).await;
-            }
         }
         format.print(&answer, || self.result_text(&answer))?;
         verdict
@@ -189,7 +174,7 @@ impl Rebalance {
             .or(rate_of(state).is_none().then_some(DEFAULT_RATE));
         let rate = rate.filter(|_| !moves.is_empty());
         let started = client
-            .start_moves(state.level, Action::Rebalance, rate, moves)
+            .start_moves(true, Action::Rebalance, rate, moves)
             .await?;
         if self.no_wait {
             return Ok(());

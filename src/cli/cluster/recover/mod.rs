@@ -17,7 +17,6 @@ use serde::Serialize;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::backup::restore;
 use crate::choice::is_confirmed;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note, print};
@@ -33,22 +32,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// A slow name server must not make a running node seem stopped.
 const LOOK_UP: Duration = Duration::from_secs(60);
 
-/// The options that choose a recovery from data directories.
-const FROM_DIRECTORIES: [&str; 2] = ["from_this_node", "new_cluster"];
-const OF_BUCKET: [&str; 7] = [
-    "at",
-    "latest",
-    "topics",
-    "accept_missing",
-    "if_empty",
-    "config",
-    "set",
-];
-
 #[derive(Args)]
 #[command(
-    group(ArgGroup::new("kind").required(true).args(FROM_DIRECTORIES).arg("from_bucket")),
-    override_usage = "klamm cluster recover [OPTIONS] <--from-this-node|--new-cluster>",
+    group(ArgGroup::new("kind").required(true).args(["from_this_node", "new_cluster"])),
     after_help = "Works on the data directories of stopped nodes. Shows what they have and what would be lost, and asks before it changes anything. If it is interrupted, repeat it.
 
 After the loss of most voters: stop all remaining nodes, compare them with --dry-run, and recover from the one with the newest metadata. Start it, then the others that remain, and then empty nodes with --join in place of the lost ones.
@@ -64,25 +50,20 @@ Examples:
 )]
 pub struct Recover {
     /// Continue the cluster after most of its voters are lost for good
-    #[arg(long, conflicts_with_all = OF_BUCKET)]
+    #[arg(long)]
     from_this_node: bool,
     /// Turn a backup of data directories into a cluster of its own
-    #[arg(long, conflicts_with_all = OF_BUCKET)]
+    #[arg(long)]
     new_cluster: bool,
-    /// The earlier name of 'klamm backup restore --from-bucket'
-    #[arg(long, hide = true, value_name = "URL")]
-    from_bucket: Option<String>,
-    #[command(flatten)]
-    bucket: restore::Options,
     /// Data directory of a stopped node, or its `log.dirs` with commas; repeat it for further nodes
-    #[arg(long, value_name = "DIR", required_unless_present_all = ["from_bucket", "dry_run"])]
+    #[arg(long, value_name = "DIR", required = true)]
     data: Vec<String>,
     /// Nodes that will not return [default on one of three voters: the other two]
     #[arg(
         long,
         value_name = "IDS",
         value_delimiter = ',',
-        conflicts_with_all = ["new_cluster", "from_bucket"]
+        conflicts_with = "new_cluster"
     )]
     lost: Option<Vec<BrokerId>>,
     /// Show what would be kept and lost; change nothing
@@ -91,15 +72,6 @@ pub struct Recover {
     /// Recover without asking
     #[arg(long, short)]
     yes: bool,
-}
-
-/// The help shows these options only for `klamm backup restore`.
-pub fn hide_earlier_options(option: clap::Arg) -> clap::Arg {
-    if OF_BUCKET.contains(&option.get_id().as_str()) {
-        option.hide(true)
-    } else {
-        option
-    }
 }
 
 #[derive(Serialize)]
@@ -124,9 +96,6 @@ enum Found {
 
 impl Recover {
     pub async fn run(self, format: Format) -> Result {
-        if let Some(url) = &self.from_bucket {
-            return self.bucket.run(url, &self.data, self.dry_run, format).await;
-        }
         let split = |dirs: &String| dirs.split(',').map(|dir| dir.trim().into()).collect();
         let nodes: Vec<Vec<PathBuf>> = self.data.iter().map(split).collect();
         nodes

@@ -12,7 +12,7 @@ use klamm_base::metadata::{PartitionChange, Replicas};
 /// Whether the present leader takes part in a change of the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderState {
-    /// It has failed, or the cluster is below level 4 of `klamm.version`. An election replaces it at once.
+    /// It has failed. An election replaces it at once.
     Replaceable,
     Running,
     /// In a controlled shutdown. It leads only until it has handed over.

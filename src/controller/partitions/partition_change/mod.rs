@@ -33,8 +33,8 @@ pub enum Election {
     Preferred,
     /// Keep the current leader if possible.
     Online,
-    /// Like `Online`. If no replica in the ISR or ELR may lead, elect another active replica. If
-    /// logs are compared, only if there is no choice.
+    /// Like `Online`. If no replica in the ISR or ELR may lead, elect another active replica. With
+    /// ELR, only if there is no choice.
     Unclean,
 }
 
@@ -59,8 +59,7 @@ pub struct PartitionChangeBuilder<'a> {
     removing: Replicas,
     adding: Replicas,
     elr: Replicas,
-    /// The last known ELR, if logs are compared. Otherwise that field holds the last leader.
-    last_known: Option<Replicas>,
+    last_known_elr: Replicas,
     compared: Option<Elected>,
     recovering: bool,
     directories: Vec<(BrokerId, Uuid)>,
@@ -106,7 +105,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             removing: Replicas::from_slice(partition.removing()),
             adding: Replicas::from_slice(partition.adding()),
             elr: Replicas::from_slice(partition.elr()),
-            last_known: None,
+            last_known_elr: Replicas::from_slice(partition.last_known_elr()),
             compared: None,
             recovering: partition.recovering,
             directories: partition
@@ -119,7 +118,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             incomplete: None,
             drained: const { &BTreeSet::new() },
             has_follower_reads: false,
-            awaits_flush: false,
+            awaits_flush: true,
             needs_staying_leader: false,
             leader_state: LeaderState::Replaceable,
             caught_up: None,
@@ -152,22 +151,16 @@ impl<'a> PartitionChangeBuilder<'a> {
         self
     }
 
-    /// Without an eligible replica, the logs are compared instead of electing the last leader.
-    pub fn comparing_logs(mut self, compares: bool) -> Self {
-        self.last_known = compares.then(|| Replicas::from_slice(self.partition.last_known_elr()));
-        self
-    }
-
     /// Whether consumers may read from followers.
     pub fn follower_reads(mut self, is_enabled: bool) -> Self {
         self.has_follower_reads = is_enabled;
         self
     }
 
-    /// Whether a reassignment that no new replica completes must wait for the flush of a replica that
-    /// stays. That replica becomes the leader, and confirms its flush with AlterPartition.
-    pub fn awaiting_flush(mut self, awaits: bool) -> Self {
-        self.awaits_flush = awaits;
+    /// The leader stays a replica, and has confirmed its flush with AlterPartition. A reassignment that no new
+    /// replica completes waits for that.
+    pub fn flushed(mut self) -> Self {
+        self.awaits_flush = false;
         self
     }
 
@@ -310,14 +303,12 @@ impl<'a> PartitionChangeBuilder<'a> {
             }
         }
         let (isr, replicas, unclean) = (&self.isr, &self.replicas, self.unclean_shutdown);
-        if let Some(last_known) = &mut self.last_known {
-            last_known.extend(unclean.filter(|r| self.elr.contains(r)));
-            last_known.retain(|r| {
-                !isr.contains(r) && replicas.contains(r) && Some(*r) != self.incomplete
-            });
-            last_known.sort();
-            last_known.dedup();
-        }
+        let last_known = &mut self.last_known_elr;
+        last_known.extend(unclean.filter(|r| self.elr.contains(r)));
+        last_known
+            .retain(|r| !isr.contains(r) && replicas.contains(r) && Some(*r) != self.incomplete);
+        last_known.sort();
+        last_known.dedup();
         self.elr
             .retain(|r| !isr.contains(r) && replicas.contains(r) && Some(*r) != unclean);
         self.elr.sort();
@@ -325,7 +316,7 @@ impl<'a> PartitionChangeBuilder<'a> {
 
     fn clear_elrs(&mut self) {
         self.elr.clear();
-        self.last_known.iter_mut().for_each(Replicas::clear);
+        self.last_known_elr.clear();
     }
 
     fn may_lead(&self, replica: BrokerId) -> bool {
@@ -362,26 +353,13 @@ impl<'a> PartitionChangeBuilder<'a> {
         let mut active = self.replicas.iter().filter(|r| (self.acceptable)(**r));
         let (first, has_choice) = (active.next().copied(), active.next().is_some());
         let is_allowed = self.election == Election::Unclean;
-        let other = match self.last_known {
-            Some(_) => first.filter(|_| self.replicas.len() == 1 || (is_allowed && !has_choice)),
-            None => self.last_known_leader().or(first.filter(|_| is_allowed)),
+        // With ELR, a choice between several replicas needs a comparison of their logs.
+        let may_elect = match self.elr_enabled {
+            true => self.replicas.len() == 1 || (is_allowed && !has_choice),
+            false => is_allowed,
         };
+        let other = first.filter(|_| may_elect);
         other.map_or(clean(NO_LEADER), uncleanly)
-    }
-
-    /// With ELR, if both ISR and ELR are empty: the last known leader, if it may lead (KIP-966,
-    /// balanced recovery). Kafka elects it without this check, but electing a fenced broker would
-    /// break an invariant.
-    fn last_known_leader(&self) -> Option<BrokerId> {
-        match self.partition.last_known_elr() {
-            [last] if self.elr_enabled && self.isr.is_empty() && self.elr.is_empty() => {
-                let has_records = |last: &BrokerId| {
-                    self.replicas.contains(last) && self.incomplete != Some(*last)
-                };
-                Some(*last).filter(|last| has_records(last) && (self.acceptable)(*last))
-            }
-            _ => None,
-        }
     }
 
     /// Only a partition without a `planned` leader needs an election.
@@ -398,7 +376,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
         if leader != NO_LEADER && !self.isr.contains(&leader) && !unclean {
             self.isr = Replicas::from_slice(&[leader]);
-            for list in self.last_known.iter_mut().chain([&mut self.elr]) {
+            for list in [&mut self.last_known_elr, &mut self.elr] {
                 list.retain(|r| *r != leader);
             }
             // The minimum may have been lowered while there was no leader.
@@ -427,24 +405,8 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 
     fn set_last_known_elr(&self, change: &mut PartitionChange) {
-        if !self.elr_enabled {
-            return;
-        }
-        if let Some(last_known) = &self.last_known {
-            change.last_known_elr =
-                (last_known[..] != *self.partition.last_known_elr()).then(|| last_known.clone());
-            return;
-        }
-        let (present, last_known) = (self.partition.leader, self.partition.last_known_elr());
-        if change.isr.as_ref().is_some_and(|isr| isr.is_empty()) && last_known != [present] {
-            // Only when the partition loses its leader, not while it remains without one.
-            change.last_known_elr = Some(Replicas::from_slice(&[present]));
-            return;
-        }
-        let has_leader = change.leader.unwrap_or(present) != NO_LEADER;
-        let is_lost = self.incomplete.is_some_and(|id| last_known == [id]);
-        if (has_leader && !last_known.is_empty()) || is_lost {
-            change.last_known_elr = Some(Replicas::new());
+        if self.elr_enabled && self.last_known_elr[..] != *self.partition.last_known_elr() {
+            change.last_known_elr = Some(self.last_known_elr.clone());
         }
     }
 

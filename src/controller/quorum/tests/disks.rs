@@ -17,7 +17,6 @@ async fn impatient_cluster() -> Cluster {
         ..Cluster::default()
     };
     let cluster = cluster.with(3).await;
-    cluster.raise_level().await;
     cluster
 }
 

@@ -23,7 +23,6 @@ use klamm_base::concerns::Concern;
 use klamm_base::disk::Disk;
 use klamm_base::disk::simulated::SimulatedDisk;
 use klamm_base::ids::BrokerId;
-use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::metadata::{Applied, MetadataRecord, RecordBatch};
 use klamm_base::time::Mono;
 use klamm_network::connection::Address;
@@ -219,18 +218,6 @@ impl Cluster {
                 return;
             }
         }
-    }
-
-    /// Lets the members use the messages of this version.
-    async fn raise_level(&self) {
-        let name = KLAMM_VERSION.into();
-        self.propose(vec![MetadataRecord::FeatureLevel { name, level: 2 }])
-            .await;
-        let has_level = |node: &MetadataQuorum| node.image().klamm_version() == 2;
-        until("the level", || {
-            self.nodes.values().all(has_level).then_some(())
-        })
-        .await;
     }
 
     /// Waits until a node has a concern of this kind, and returns its subject and text.

@@ -7,7 +7,6 @@ impl Cluster {
     async fn blocking(size: BrokerId, blocked: &[(BrokerId, BrokerId)]) -> Self {
         let cluster = Self::of(size).await;
         cluster.net.lock().blocked.extend(blocked);
-        cluster.raise_level().await;
         cluster
     }
 

@@ -155,7 +155,6 @@ fn voter_that_went_back_makes_no_majority() {
 fn member_with_entries_that_the_cluster_has_lost_is_named_and_keeps_them() {
     simulate(async || {
         let mut cluster = Cluster::of(3).await;
-        cluster.raise_level().await;
         let old = [1, 2].map(|id| (id, cluster.backup(id)));
         cluster.create("lost").await;
         cluster.all_have("lost").await;

@@ -24,9 +24,9 @@ use super::mechanism::Mechanism;
 use super::plain::PlainMessage;
 use super::scram::{Challenge, ClientFirst};
 use super::{delegation, jwt};
-use crate::security::{Principal, groups};
+use crate::security::Principal;
 use klamm_base::config::BrokerConfig;
-use klamm_base::config::def::sasl::{GROUPS_CLAIM, SaslConfig, jaas};
+use klamm_base::config::def::sasl::{SaslConfig, jaas};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::ScramMechanism;
 use klamm_base::tasks::blocking;
@@ -218,11 +218,6 @@ impl Authentication {
         at: &Surroundings,
     ) -> Result<jwt::Claims, String> {
         let rules = at.rules(Mechanism::OauthBearer);
-        if rules.groups_claim().is_some() && at.image.klamm_version() < groups::SINCE_LEVEL {
-            return Err(format!(
-                "{GROUPS_CLAIM} is set, but older nodes would ignore groups; finish the upgrade of all nodes"
-            ));
-        }
         let origin = match at.config.sign_on(&at.listener) {
             Some(sign_on) if rules.sasl_oauthbearer_jwks_endpoint_url.is_none() => {
                 Origin::of_issuer(sign_on.issuer, rules)?

@@ -14,7 +14,6 @@ use tokio::time::timeout;
 
 use super::state::Key;
 use crate::v2::common::try_again;
-use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
 use klamm_broker::api::session::Origin;
 use klamm_network::connection::{ClientError, Connection};
@@ -162,8 +161,7 @@ fn is_absent(error: &ClientError) -> bool {
     match error {
         ClientError::Lost(cause) => is_absent(cause),
         ClientError::Connect { source, .. } => source.kind() == ErrorKind::ConnectionRefused,
-        // During an upgrade from a version without the proxy, each node has only its own instances.
-        other => other.code() == Some(ErrorCode::UnsupportedVersion),
+        _ => false,
     }
 }
 
