@@ -3,6 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use crate::urls::{InvalidUrl, Url, web_url};
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BucketUrl {
     /// `prefix` has no slash at either end, and may be empty.
@@ -122,23 +124,19 @@ impl fmt::Display for BucketUrl {
 }
 
 pub fn check_endpoint(text: &str) -> Result<(), String> {
-    let rest = text.strip_prefix("https://");
-    let rest = rest.or_else(|| text.strip_prefix("http://"));
-    let rest = rest.ok_or("it must begin with http:// or https://")?;
-    if rest.contains(['@', '?']) {
-        return Err(format!(
+    endpoint(text).map(drop)
+}
+
+/// The value of `rsm.config.endpoint`.
+pub fn endpoint(text: &str) -> Result<Url, String> {
+    match web_url(text) {
+        Ok(url) if url.query().is_none() && url.fragment().is_none() => Ok(url),
+        Ok(_) | Err(InvalidUrl::Credentials) => Err(format!(
             "{NO_CREDENTIALS}; use {}, or the configs for Azure or Google",
             Provider::S3.credential_configs()
-        ));
+        )),
+        Err(error) => Err(error.to_string()),
     }
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/[]".contains(c);
-    let authority = rest.split('/').next().unwrap_or_default();
-    let port = authority.rsplit_once(':').map(|(_, port)| port);
-    let has_valid_port = port.is_none_or(|port| port.ends_with(']') || port.parse::<u16>().is_ok());
-    if authority.is_empty() || !rest.chars().all(is_plain) || !has_valid_port {
-        return Err("expected a host name or address, and possibly a port".into());
-    }
-    Ok(())
 }
 
 /// The name becomes part of a host name.

@@ -13,6 +13,7 @@ use crate::error::{CliError, Result};
 use crate::files;
 use crate::output::note;
 use klamm_base::config::def::sasl::{file_of_url, jaas};
+use klamm_base::urls::{is_tls, web_url};
 use klamm_base::visible::escaped;
 use klamm_client::words::list;
 use klamm_network::connection::{Credentials, TokenProvider, TokenSource};
@@ -265,12 +266,11 @@ impl Properties {
     }
 
     fn provider(&self, url: &str, options: &Settings) -> Result<TokenProvider> {
-        let is_https = url.starts_with("https://");
-        if !(is_https || url.starts_with("http://")) || url.contains('@') {
+        let Ok(is_https) = web_url(url).map(|url| is_tls(&url)) else {
             return Err(CliError::Usage(format!(
                 "OAUTHBEARER needs {TOKEN_URL}: file:///PATH for a file with a token, or the https:// URL of a provider, without a user in it"
             )));
-        }
+        };
         let find = |keys: &[&str], option: &str| {
             let value = self.get(keys).or_else(|| options.take(option));
             value.map(str::to_owned)

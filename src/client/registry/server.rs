@@ -3,9 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use hyper::Uri;
-
 use super::login::Authorization;
+use klamm_base::urls::{is_tls, server_of, web_url};
 use klamm_network::connection::Address;
 use klamm_network::security::tls::TlsClient;
 
@@ -33,23 +32,15 @@ impl FromStr for Url {
         if text.contains('@') {
             return Err("a URL cannot contain a user or a password; use --registry-user");
         }
-        let uri: Uri = text.trim().parse().map_err(|_| EXPECTED)?;
-        let (is_https, default_port) = match uri.scheme_str() {
-            Some("http") => (false, 80),
-            Some("https") => (true, 443),
-            _ => return Err(EXPECTED),
-        };
-        let authority = uri.authority().filter(|_| uri.query().is_none());
-        let authority = authority.ok_or(EXPECTED)?;
-        let port = match authority.as_str() == authority.host() {
-            true => default_port,
-            false => authority.port_u16().ok_or(EXPECTED)?,
-        };
-        let host = authority.host().trim_matches(['[', ']']);
+        let url = web_url(text.trim()).map_err(|_| EXPECTED)?;
+        if url.query().is_some() {
+            return Err(EXPECTED);
+        }
+        let (host, port) = server_of(&url);
         Ok(Self {
-            is_https,
+            is_https: is_tls(&url),
             address: Address::told(host, port.into()).ok_or(EXPECTED)?,
-            path: uri.path().trim_end_matches('/').to_owned(),
+            path: url.path().trim_end_matches('/').to_owned(),
         })
     }
 }

@@ -10,6 +10,7 @@ use hyper::Method;
 use hyper::http::request::Parts;
 
 use klamm_base::config::def::http::HttpConfig;
+use klamm_base::urls::Url;
 use klamm_web::Error;
 
 /// Domains that cannot be registered. Containers use them to find each other.
@@ -90,9 +91,7 @@ pub(super) fn check_effect(head: &Parts) -> Result<(), Error> {
 }
 
 fn is_at(url: &str, host: &str) -> bool {
-    let rest = url.split_once("://").map(|(_, rest)| rest);
-    let authority = rest.and_then(|rest| rest.split('/').next());
-    authority.is_some_and(|it| it.eq_ignore_ascii_case(host))
+    Url::parse(url).is_ok_and(|url| url.has_host() && url.authority().eq_ignore_ascii_case(host))
 }
 
 /// For listeners without TLS and logins. `local` is the address that the client has connected to, and

@@ -3,7 +3,7 @@
 use super::keys;
 use crate::config::listeners;
 use crate::config::value::Password;
-use crate::urls::is_protected_url;
+use crate::urls::{Url, is_protected_url};
 
 keys! {
     /// The schema registry, the REST proxy and the console. Every listener serves them on its Kafka
@@ -112,8 +112,9 @@ fn hosts(plain: &str) -> Result<(), String> {
 
 fn origins(plain: &str) -> Result<(), String> {
     let is_origin = |origin: &str| {
-        let host = origin.split_once("://").map(|(_, host)| host);
-        ["", "*"].contains(&origin) || host.is_some_and(|it| !it.is_empty() && !it.contains('/'))
+        let is_bare = |url: Url| url.has_host() && ["", "/"].contains(&url.path());
+        ["", "*"].contains(&origin)
+            || (!origin.ends_with('/') && Url::parse(origin).is_ok_and(is_bare))
     };
     match plain.split(',').find(|origin| !is_origin(origin)) {
         Some(other) => Err(format!("`{other}` needs a scheme and a host, and no path")),

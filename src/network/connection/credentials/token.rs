@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use hyper::{StatusCode, Uri};
+use hyper::StatusCode;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
@@ -17,6 +17,7 @@ use super::{MECHANISM, Mechanism, SECRET};
 use crate::security::sasl::download::{error_code, post_form, read_file, seconds_in, url_encoded};
 use crate::security::tls::TlsClient;
 use klamm_base::tasks::blocking;
+use klamm_base::urls::web_url;
 
 // The names of the texts. Links store them.
 pub(crate) const FILE: &str = "sasl.token.file";
@@ -218,11 +219,11 @@ impl TokenProvider {
 
     /// A token and its lifetime.
     async fn ask(&self) -> Result<(String, Duration), String> {
-        let uri: Uri = self.url.parse().map_err(|_| "the URL is invalid")?;
+        let url = web_url(&self.url).map_err(|error| error.to_string())?;
         let login = format!("{}:{}", self.client_id, self.client_secret);
         let mut form = vec![("grant_type", "client_credentials")];
         form.extend(self.scope.as_deref().map(|scope| ("scope", scope)));
-        let (status, answer) = post_form(&uri, self.tls.as_ref(), Some(&login), &form).await?;
+        let (status, answer) = post_form(&url, self.tls.as_ref(), Some(&login), &form).await?;
         token_in(status, &answer)
     }
 }

@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use klamm_base::config::sign_on::ISSUER;
-use klamm_base::urls::is_protected_url;
+use klamm_base::urls::{is_protected_url, is_tls, web_url};
 
 #[derive(Debug)]
 pub(super) struct Endpoints {
@@ -30,7 +30,8 @@ pub(super) fn unreadable(url: &str, why: &str) -> String {
 
 /// A provider on another machine must not direct a node to the services of its own machine.
 pub(super) fn may_contact(issuer: &str, url: &str) -> bool {
-    is_protected_url(url) && (url.starts_with("https:") || issuer.starts_with("http:"))
+    let has_tls = |text| web_url(text).is_ok_and(|url| is_tls(&url));
+    is_protected_url(url) && (has_tls(url) || !has_tls(issuer))
 }
 
 impl Endpoints {

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION};
 use hyper::http::request::Builder;
-use hyper::{Request, Response, StatusCode, Uri};
+use hyper::{Request, Response, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -22,6 +22,7 @@ use klamm_base::base64;
 use klamm_base::config::def::sasl::{SaslConfig, file_of_url, jaas};
 use klamm_base::config::def::tls::TlsConfig;
 use klamm_base::tasks::blocking;
+use klamm_base::urls::{Url, is_tls, server_of, web_url};
 
 const SIZE: usize = 1 << 20;
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -94,12 +95,12 @@ impl Origin {
     }
 
     async fn fetch(&self, url: &str) -> Result<Vec<u8>, String> {
-        let mut uri: Uri = url.parse().map_err(|_| "the URL is invalid")?;
+        let mut url = web_url(url).map_err(|error| error.to_string())?;
         for _ in 0..=REDIRECTS {
-            if self.is_issuer && !discovery::may_contact(&self.url, &uri.to_string()) {
+            if self.is_issuer && !discovery::may_contact(&self.url, url.as_str()) {
                 return Err("the server redirects to a URL without https".into());
             }
-            let response = self.get(&uri).await?;
+            let response = self.get(&url).await?;
             match (response.status().as_u16(), response.headers().get(LOCATION)) {
                 (200, _) => {
                     let body = http::read(response, SIZE).await;
@@ -108,7 +109,7 @@ impl Origin {
                     return Ok(body.to_vec());
                 }
                 (301..=303 | 307 | 308, Some(location)) => {
-                    uri = redirected(&uri, &String::from_utf8_lossy(location.as_bytes()))?;
+                    url = redirected(&url, &String::from_utf8_lossy(location.as_bytes()))?;
                 }
                 _ => return Err(format!("the server answered {}", response.status())),
             }
@@ -116,16 +117,16 @@ impl Origin {
         Err(format!("the server redirects more than {REDIRECTS} times"))
     }
 
-    pub(super) async fn get(&self, uri: &Uri) -> Result<Response<Incoming>, String> {
-        let tls = self.tls_for(uri).await?;
+    pub(super) async fn get(&self, url: &Url) -> Result<Response<Incoming>, String> {
+        let tls = self.tls_for(url).await?;
         let accepted = "application/json, application/jwk-set+json, */*;q=0.1";
         let request = Request::builder().header(ACCEPT, accepted);
-        send_to(uri, tls.as_ref(), request, Bytes::new()).await
+        send_to(url, tls.as_ref(), request, Bytes::new()).await
     }
 
     /// Reads the stores each time, so that renewed ones apply.
-    pub(super) async fn tls_for(&self, uri: &Uri) -> Result<Option<TlsClient>, String> {
-        if !is_tls(uri) {
+    pub(super) async fn tls_for(&self, url: &Url) -> Result<Option<TlsClient>, String> {
+        if !is_tls(url) {
             return Ok(None);
         }
         let options = self.tls.clone();
@@ -160,7 +161,7 @@ pub(super) fn query_of(fields: &[(&str, &str)]) -> String {
 /// `login` is `ID:SECRET`. The answer is null if it is not JSON. Redirects are not followed, because they would lead
 /// the secret to another server.
 pub(crate) async fn post_form(
-    uri: &Uri,
+    url: &Url,
     tls: Option<&TlsClient>,
     login: Option<&str>,
     fields: &[(&str, &str)],
@@ -175,7 +176,7 @@ pub(crate) async fn post_form(
             format!("Basic {}", base64::encode(login.as_bytes())),
         );
     }
-    let response = send_to(uri, tls, request, query_of(fields).into()).await?;
+    let response = send_to(url, tls, request, query_of(fields).into()).await?;
     let read = http::read(response, SIZE).await;
     let (status, body) = read.map_err(|_| "the answer is incomplete or larger than 1 MiB")?;
     Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
@@ -195,23 +196,19 @@ pub(crate) fn seconds_in(field: &Value) -> Option<u32> {
     field.to_string().trim_matches('"').parse().ok()
 }
 
-/// Sends a request to an identity provider. `request` gets the path and the host of `uri`.
+/// Sends a request to an identity provider. `request` gets the path and the host of `url`.
 fn send_to<'a>(
-    uri: &'a Uri,
+    url: &'a Url,
     tls: Option<&'a TlsClient>,
     request: Builder,
     body: Bytes,
 ) -> BoxFuture<'a, Result<Response<Incoming>, String>> {
     Box::pin(async move {
-        let authority = uri.authority().ok_or("the URL has no host")?;
-        let host = authority.host().trim_matches(['[', ']']);
-        let port = uri
-            .port_u16()
-            .unwrap_or(if tls.is_some() { 443 } else { 80 });
-        let query = uri.query().map(|it| format!("?{it}")).unwrap_or_default();
+        let (host, port) = server_of(url);
+        let query = url.query().map(|it| format!("?{it}")).unwrap_or_default();
         let request = request
-            .uri([uri.path(), &query].concat())
-            .header(HOST, authority.as_str());
+            .uri([url.path(), &query].concat())
+            .header(HOST, url.authority());
         let request = request.body(body).map_err(|error| error.to_string())?;
         let socket = TcpStream::connect((host, port)).await;
         let socket = socket.map_err(|error| format!("cannot connect to {host}:{port}: {error}"))?;
@@ -240,39 +237,16 @@ pub(crate) fn read_file(path: &str) -> Result<Vec<u8>, String> {
     }
 }
 
-fn is_tls(uri: &Uri) -> bool {
-    uri.scheme_str() == Some("https")
-}
-
-/// The target of a redirect. The server resolves `.` and `..` in its path.
-fn redirected(from: &Uri, location: &str) -> Result<Uri, String> {
-    let scheme = from.scheme_str().unwrap_or_default();
-    let server = from.authority().map_or("", |server| server.as_str());
-    let first = location.split(['/', '?', '#']).next().unwrap_or_default();
-    let target = match location.as_bytes() {
-        _ if first.contains(':') => location.to_owned(),
-        [b'/', b'/', ..] => format!("{scheme}:{location}"),
-        [b'/', ..] => format!("{scheme}://{server}{location}"),
-        [b'?', ..] => format!("{scheme}://{server}{}{location}", from.path()),
-        _ => {
-            let (directory, _) = from.path().rsplit_once('/').unwrap_or_default();
-            format!("{scheme}://{server}{directory}/{location}")
-        }
-    };
-    let target = target.parse::<Uri>().ok();
-    let has_no_user = |uri: &Uri| {
-        uri.authority()
-            .is_some_and(|one| !one.as_str().contains('@'))
-    };
-    let unsupported = "the server redirects to an unsupported URL";
-    let target = target.filter(has_no_user).ok_or(unsupported)?;
-    match target.scheme_str() {
-        Some("http") if is_tls(from) => Err(
-            "the server redirects from https to http, where anybody could replace the keys".into(),
-        ),
-        Some("http" | "https") => Ok(target),
-        _ => Err(unsupported.into()),
+/// The target of a redirect.
+fn redirected(from: &Url, location: &str) -> Result<Url, String> {
+    let target = from.join(location).ok();
+    let target = target.and_then(|target| web_url(target.as_str()).ok());
+    let target = target.ok_or("the server redirects to an unsupported URL")?;
+    if is_tls(from) && !is_tls(&target) {
+        let why = "the server redirects from https to http, where anybody could replace the keys";
+        return Err(why.into());
     }
+    Ok(target)
 }
 
 #[cfg(test)]
@@ -281,7 +255,7 @@ mod tests {
 
     #[test]
     fn redirects_never_lower_security() {
-        let secure = Uri::from_static("https://a.example/x/keys?v=1");
+        let secure = web_url("https://a.example/x/keys?v=1").unwrap();
         for (location, target) in [
             ("https://b.example/k", Some("https://b.example/k")),
             ("//b.example/k", Some("https://b.example/k")),
@@ -294,9 +268,9 @@ mod tests {
             ("https://user:secret@b.example/k", None),
         ] {
             let found = redirected(&secure, location).ok();
-            assert_eq!(found.map(|uri| uri.to_string()).as_deref(), target);
+            assert_eq!(found.map(|url| url.to_string()).as_deref(), target);
         }
-        let plain = Uri::from_static("http://a.example/");
+        let plain = web_url("http://a.example/").unwrap();
         assert!(redirected(&plain, "https://a.example/k").is_ok());
     }
 }

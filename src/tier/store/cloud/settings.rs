@@ -11,8 +11,9 @@ use object_store::aws::AmazonS3ConfigKey;
 use object_store::azure::AzureConfigKey;
 use object_store::gcp::GoogleConfigKey;
 
-use klamm_base::config::bucket_url::{check_azure_account, check_endpoint};
+use klamm_base::config::bucket_url::{self, check_azure_account};
 use klamm_base::config::def::bucket::BucketConfig;
+use klamm_base::urls::is_tls;
 
 pub(super) type Variables = [(String, String)];
 
@@ -50,13 +51,10 @@ impl<K: FromStr + Hash + Eq> Settings<K> {
         let Some(endpoint) = endpoint else {
             return Ok(());
         };
-        check_endpoint(&endpoint)
+        let url = bucket_url::endpoint(&endpoint)
             .map_err(|why| format!("the endpoint in the environment is wrong: {why}"))?;
-        self.set(key, Some(endpoint.trim_end_matches('/')));
-        self.set(
-            allow_http,
-            Some(&endpoint.starts_with("http://").to_string()),
-        );
+        self.set(key, Some(url.as_str().trim_end_matches('/')));
+        self.set(allow_http, Some(&(!is_tls(&url)).to_string()));
         Ok(())
     }
 

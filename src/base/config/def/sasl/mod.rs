@@ -4,6 +4,7 @@ pub mod jaas;
 
 use super::keys;
 use crate::config::value::Password;
+use crate::urls::{InvalidUrl, Url, web_url};
 
 pub const GROUPS_CLAIM: &str = "sasl.oauthbearer.groups.claim.name";
 pub const USER_PREFIX: &str = "sasl.oauthbearer.user.prefix";
@@ -130,43 +131,25 @@ fn check_mechanisms(plain: &str) -> Result<(), String> {
 
 /// Errors do not repeat the URL, which may contain a password.
 fn check_url(plain: &str) -> Result<(), String> {
-    let rest = |scheme: &str| plain.strip_prefix(scheme).filter(|rest| !rest.is_empty());
-    if file_of_url(plain).is_some() {
-        return Ok(());
-    }
-    let Some(rest) = rest("https://").or(rest("http://")) else {
-        return Err("it is not a URL that begins with https://, http:// or file:///".into());
-    };
-    let server = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    let port = server
-        .rsplit(']')
-        .next()
-        .and_then(|end| end.split_once(':'));
-    let is_port = |(_, port): (&str, &str)| port.is_empty() || port.parse::<u16>().is_ok();
-    if server.contains('@') || !port.is_none_or(is_port) {
-        return Err("the URL must have a host and a valid port, and no user or password".into());
-    }
-    match rest.contains(' ') {
-        true => Err("the URL contains a blank; write it as %20".into()),
-        false => Ok(()),
+    match web_url(plain) {
+        Ok(_) => Ok(()),
+        Err(_) if file_of_url(plain).is_some() => Ok(()),
+        Err(InvalidUrl::Scheme) => {
+            Err("it is not a URL that begins with https://, http:// or file:///".into())
+        }
+        Err(error) => Err(error.to_string()),
     }
 }
 
 /// The path in a URL of the forms `file:///PATH`, `file://localhost/PATH` and `file:/PATH`.
-pub fn file_of_url(url: &str) -> Option<String> {
-    let rest = url.strip_prefix("file:")?;
-    let path = rest.strip_prefix("//localhost").or(rest.strip_prefix("//"));
-    let path = Some(path.unwrap_or(rest)).filter(|path| path.len() > 1 && path.starts_with('/'))?;
-    let mut parts = path.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let escaped = part.split_at_checked(2);
-        match escaped.and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest))) {
-            Some((byte, rest)) => bytes.extend([byte].into_iter().chain(rest.bytes())),
-            None => bytes.extend("%".bytes().chain(part.bytes())),
-        }
+pub fn file_of_url(text: &str) -> Option<String> {
+    // The parser would take `file:PATH` for an absolute path.
+    if !text.starts_with("file:/") {
+        return None;
     }
-    String::from_utf8(bytes).ok()
+    let path = Url::parse(text).ok()?.to_file_path().ok()?;
+    path.file_name()?;
+    path.into_os_string().into_string().ok()
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use hyper::{StatusCode, Uri};
+use hyper::StatusCode;
 use jsonwebtoken::dangerous::insecure_decode_claims;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -29,6 +29,7 @@ use super::download::{Origin, error_code, post_form, query_of, url_encoded};
 use klamm_base::base64;
 use klamm_base::config::sign_on::{CLIENT_ID, REDIRECT_URL, SignOnConfig};
 use klamm_base::time::Mono;
+use klamm_base::urls::{Url, web_url};
 
 /// Longest time for a step.
 pub const PATIENCE: Duration = Duration::from_secs(15);
@@ -217,7 +218,7 @@ impl Flow<'_> {
         if self.provider.knows_redirect_url.load(Relaxed) {
             return Ok(());
         }
-        let probe = uri_of(&format!("{url}&prompt=none"))?;
+        let probe = endpoint_of(&format!("{url}&prompt=none"))?;
         // The browser may reach an endpoint that this node does not.
         let answer = timeout(PATIENCE / 5, self.provider.origin.get(&probe)).await;
         if matches!(answer, Ok(Ok(response)) if response.status() == StatusCode::BAD_REQUEST) {
@@ -326,21 +327,20 @@ impl Flow<'_> {
         if login.is_none() || matches!(self.step, Step::StartDevice) {
             form.push(("client_id", client_id));
         }
-        let uri = uri_of(url)?;
+        let url = endpoint_of(url)?;
         let tls = self
             .provider
             .origin
-            .tls_for(&uri)
+            .tls_for(&url)
             .await
             .map_err(Unavailable)?;
-        let answer = post_form(&uri, tls.as_ref(), login.as_deref(), &form).await;
+        let answer = post_form(&url, tls.as_ref(), login.as_deref(), &form).await;
         answer.map_err(|why| Unavailable(format!("the provider does not answer: {why}")))
     }
 }
 
-fn uri_of(url: &str) -> Result<Uri, Refusal> {
-    url.parse()
-        .map_err(|_| Unavailable("the provider has an endpoint with an invalid URL".into()))
+fn endpoint_of(url: &str) -> Result<Url, Refusal> {
+    web_url(url).map_err(|_| Unavailable("the provider has an endpoint with an invalid URL".into()))
 }
 
 /// 64 hexadecimal digits with 244 random bits.
