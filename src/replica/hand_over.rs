@@ -3,11 +3,12 @@
 //! The controller names successors. When one of them is close, the leader holds the appends of clients, waits
 //! until a successor has its log end, and asks the controller to elect that one.
 //!
-//! Invariants:
+//! Invariants, which [`HandOver::assert_invariants`] checks after every step and every append:
 //! - a successor is proposed only if it has every record that the leader has acknowledged, unless the stop is
 //!   [forced](Urgency::Forced)
 //! - from then on, the leader acknowledges only what the whole ISR has. Only a newer partition epoch ends
-//!   this, because the request may arrive at any later time
+//!   this, because the request may arrive at any later time (test
+//!   `without_an_answer_of_the_controller_only_replicated_records_are_acknowledged`)
 
 use std::time::Duration;
 
@@ -58,7 +59,7 @@ enum Stage {
     /// The controller may have elected this successor.
     Proposed(Mark, BrokerId),
     /// The same, and producers have waited long enough.
-    Undecided(BrokerId),
+    Undecided(Mark, BrokerId),
 }
 
 #[derive(Debug)]
@@ -80,6 +81,22 @@ impl HandOver {
         };
         let successors = Replicas::from_slice(successors);
         Some(Box::new(Self { successors, stage }))
+    }
+
+    /// The leader may have acknowledged the records below `unreplicated_end` without its followers.
+    pub(crate) fn assert_invariants(&self, unreplicated_end: Offset, log_end: Offset) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        assert!(!self.successors.is_empty(), "{self:?}");
+        match self.stage {
+            Stage::New => {}
+            Stage::Measuring(mark) => assert!(mark.log_end <= log_end, "{self:?}"),
+            Stage::Holding(mark) | Stage::Proposed(mark, _) | Stage::Undecided(mark, _) => assert!(
+                unreplicated_end <= mark.log_end && mark.log_end <= log_end,
+                "records up to {unreplicated_end} of {log_end} are acknowledged without the ISR: {self:?}"
+            ),
+        }
     }
 
     pub(crate) fn successors(&self) -> &[BrokerId] {
@@ -129,11 +146,15 @@ impl HandOver {
                 successor = successor.or(followers.most_complete());
             }
             if let Some(id) = successor {
+                debug_assert!(
+                    followers.in_sync_end(id) >= Some(mark.log_end) || urgency == Urgency::Forced,
+                    "a successor is proposed with all records before the hold"
+                );
                 self.stage = Stage::Proposed(mark, id);
             }
         }
         match self.stage {
-            Stage::Proposed(_, id) | Stage::Undecided(id) => Some(id),
+            Stage::Proposed(_, id) | Stage::Undecided(_, id) => Some(id),
             _ => None,
         }
     }
@@ -143,7 +164,7 @@ impl HandOver {
         let is_over = |mark: Mark| now.since(mark.time) >= LONGEST_HOLD;
         self.stage = match self.stage {
             Stage::Holding(mark) if is_over(mark) && urgency == Urgency::Patient => Stage::New,
-            Stage::Proposed(mark, id) if is_over(mark) => Stage::Undecided(id),
+            Stage::Proposed(mark, id) if is_over(mark) => Stage::Undecided(mark, id),
             stage => stage,
         };
         match self.stage {

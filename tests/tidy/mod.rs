@@ -115,6 +115,24 @@ fn every_file_says_what_it_is() {
 }
 
 #[test]
+fn tests_that_headers_name_for_their_invariants_exist() {
+    let all = sources();
+    let mut named = Vec::new();
+    for (_, text) in &all {
+        let header = text.lines().map_while(|line| line.strip_prefix("//!"));
+        let header = Vec::from_iter(header.map(str::trim)).join(" ");
+        let names = header.split("(test `").skip(1);
+        named.extend(names.map(|rest| rest.split('`').next().unwrap().to_owned()));
+    }
+    assert!(named.len() > 5, "{named:?}");
+    named.retain(|name| {
+        !all.iter()
+            .any(|(_, text)| text.contains(&format!("fn {name}(")))
+    });
+    assert!(named.is_empty(), "tests that do not exist: {named:?}");
+}
+
+#[test]
 fn every_key_of_the_configuration_is_read() {
     let all = sources();
     let (declarations, readers): (Vec<_>, Vec<_>) = all

@@ -3,15 +3,17 @@
 //! Pure.
 //!
 //! Invariants:
-//! - the high watermark is not above the log end offset of any member of the committed ISR or of the
-//!   requested one: a member counts from the moment it is proposed until its removal is committed
-//!   (KIP-497)
+//! - the high watermark advances only to an offset that every member of the committed ISR and of the
+//!   requested one has: a member counts from the moment it is proposed until its removal is committed
+//!   (KIP-497). The partition asserts it at every advance
 //! - at most one change is requested at a time. Only newer metadata, or a response that says that
-//!   nothing was changed, end it
+//!   nothing was changed, end it (test `proposed_member_counts_until_the_change_has_an_outcome`)
 //! - a follower may join only after it has reached the high watermark and the offset at which this
-//!   leader took over, so it holds every committed record
+//!   leader took over, so it holds every committed record. [`IsrTracker::request`] asserts it
 //! - a follower that lacks records joins only after it has copied some. The high watermark alone proves
-//!   nothing: it stands still below `min.insync.replicas`
+//!   nothing, because it does not move below `min.insync.replicas` (test `follower_that_copies_nothing_does_not_join_again`)
+//!
+//! [`IsrTracker::assert_invariants`] checks the consistency of the state after every change.
 //!
 //! A confirmation in a stream counts as a fetch at its offset. Lag is measured without any work
 //! for idle partitions: [`IsrTracker::review`] runs regularly, remembers the log end offset that a
@@ -171,6 +173,37 @@ pub enum ChangeOutcome {
 }
 
 impl IsrTracker {
+    fn assert_invariants(&self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        for (index, follower) in self.followers.iter().enumerate() {
+            assert!(
+                self.followers[..index]
+                    .iter()
+                    .all(|it| it.id != follower.id),
+                "each follower is tracked once: {self:?}"
+            );
+            assert!(
+                follower.in_sync || !follower.is_expelled,
+                "only a member of the ISR is expelled: {self:?}"
+            );
+            assert!(
+                !follower.keeps_up || follower.broker_epoch != UNKNOWN_EPOCH,
+                "only a follower that has confirmed an offset keeps up: {self:?}"
+            );
+        }
+        for (id, broker_epoch) in self.change.iter().flat_map(|change| &change.members) {
+            let follower = self.followers.iter().find(|it| it.id == *id);
+            let follower = follower.expect("each requested member is a follower");
+            assert!(
+                *broker_epoch <= follower.broker_epoch
+                    && (follower.in_sync || *broker_epoch != UNKNOWN_EPOCH),
+                "a follower joins with the broker epoch in which it has caught up: {self:?}"
+            );
+        }
+    }
+
     /// Applies newer metadata of the partition. Known followers keep their progress.
     pub fn committed(
         &mut self,
@@ -204,6 +237,7 @@ impl IsrTracker {
         self.recovering = recovering;
         self.proposes_successor = false;
         self.confirms_flush = false;
+        self.assert_invariants();
     }
 
     /// Makes a request due, even without a change. It tells the controller that the leader has all
@@ -227,6 +261,7 @@ impl IsrTracker {
                 ..Follower::new(follower.id, false)
             };
         }
+        self.assert_invariants();
     }
 
     /// Whether the broker has a replica that follows.
@@ -295,7 +330,9 @@ impl IsrTracker {
         follower.is_eligible = from.is_eligible;
         follower.log_end = progress.offset;
         follower.log_start = progress.log_start;
-        Some(self.change.is_none() && follower.may_join(leader))
+        let may_join = follower.may_join(leader);
+        self.assert_invariants();
+        Some(self.change.is_none() && may_join)
     }
 
     /// The highest possible high watermark, if the leader itself permits `own`.
@@ -352,6 +389,7 @@ impl IsrTracker {
                 follower.forget_pace();
             }
         }
+        self.assert_invariants();
     }
 
     pub(crate) fn take_views(&mut self) -> SmallVec<[FollowerView; 2]> {
@@ -373,6 +411,7 @@ impl IsrTracker {
             follower.is_expelled = follower.in_sync;
             follower.forget_pace();
         }
+        self.assert_invariants();
     }
 
     /// Whether a follower may join, or the leader has something to confirm, and no change is requested yet.
@@ -408,11 +447,13 @@ impl IsrTracker {
                 return None;
             }
             debug_assert!(
-                (self.followers.iter().filter(|f| !f.in_sync))
-                    .all(|f| !change.includes(f.id) || f.log_end >= leader.high_watermark),
+                (self.followers.iter().filter(|f| !f.in_sync)).all(|f| !change.includes(f.id)
+                    || f.log_end >= leader.high_watermark.max(leader.epoch_start))
+                    || has_bug(Bug::EarlyIsrEntry),
                 "a follower joins with every committed record"
             );
             self.change = Some(change);
+            self.assert_invariants();
         }
         let change = self.change.as_mut().filter(|change| !change.in_flight)?;
         change.in_flight = true;
@@ -439,6 +480,7 @@ impl IsrTracker {
                 self.change = None;
             }
         }
+        self.assert_invariants();
     }
 }
 

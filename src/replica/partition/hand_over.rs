@@ -25,7 +25,10 @@ impl Partition {
     /// `None` unless a hand-over holds the appends of clients. Ask again at the returned time, and after
     /// newer metadata.
     pub fn held_until(&self, urgency: Urgency, now: Mono) -> Option<Mono> {
-        self.state.lock().hand_over()?.held_until(urgency, now)
+        let mut state = self.state.lock();
+        let until = state.hand_over()?.held_until(urgency, now);
+        state.assert_hand_over();
+        until
     }
 
     /// The offsets that this leader may have acknowledged, and that no follower has confirmed.
@@ -41,6 +44,16 @@ impl Partition {
 }
 
 impl State {
+    pub(super) fn assert_hand_over(&self) {
+        if cfg!(debug_assertions)
+            && let (Role::Leader(leadership), Some(log)) = (&self.role, &self.log)
+            && let Some(followers) = &leadership.followers
+            && let Some(hand_over) = &followers.hand_over
+        {
+            hand_over.assert_invariants(leadership.unreplicated_end, log.log_end_offset());
+        }
+    }
+
     fn hand_over(&mut self) -> Option<&mut HandOver> {
         let Role::Leader(leadership) = &mut self.role else {
             return None;

@@ -200,6 +200,8 @@ impl State {
     /// Advances the high watermark to the offset that all in-sync replicas have, and tells the
     /// followers' fetches what is new. Collects the signals of requests that waited for it.
     pub(super) fn advance(&mut self) -> Signals {
+        // Every change of a leader's state ends here.
+        self.assert_hand_over();
         let mut signals = Signals::new();
         let (Role::Leader(leadership), Some(log)) = (&mut self.role, &mut self.log) else {
             return signals;

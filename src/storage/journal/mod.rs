@@ -10,17 +10,19 @@
 //! everything below its durable end is durable in the segments or in the journal.
 //! `recovery_point ≤ durable_end ≤ log_end`.
 //!
-//! Invariants; every append checks the third, and debug builds assert the others except the fifth:
-//! 1. The entries of a log cover `recovery_point..durable_end` without a gap.
-//! 2. A round is overwritten only when the recovery points of its logs have passed its entries.
+//! Invariants:
+//! 1. The entries of a log cover `recovery_point..durable_end` without a gap. The group commit asserts it.
+//! 2. A round is overwritten only when the recovery points of its logs have passed its entries
+//!    ([`Journal::assert_invariants`]).
 //! 3. An entry belongs to a topic id and a partition, and recovery applies it only at the log end
-//!    offset. A batch in a segment is never overwritten.
+//!    offset. A batch in a segment is never overwritten (test `journal_survives_a_power_failure_at_every_disk_change`).
 //! 4. Before a log is truncated, or created again, a round invalidates its entries. Otherwise
-//!    truncated records could return after a power failure.
+//!    truncated records could return after a power failure. The flusher asserts it.
 //! 5. Compaction stays below the recovery point. So recovery finds a compacted log complete and
-//!    skips the entries of removed records.
-//! 6. A round begins after the previous one is durable. So only the last one can be incomplete.
-//! 7. A log uses the journal only after its directory and topic id are durable.
+//!    skips the entries of removed records (test `stable_and_durable_segments_before_the_active_one_are_cleanable`).
+//! 6. A round begins after the previous one is durable. So only the last one can be incomplete
+//!    ([`Journal::assert_invariants`]).
+//! 7. A log uses the journal only after its directory and topic id are durable. The group commit asserts it.
 //!
 //! A start, a clean stop and the removal of the file invalidate all rounds; each of them syncs the
 //! segments first.
@@ -135,6 +137,31 @@ fn write_header(file: &dyn DiskFile, header: FileHeader) -> io::Result<()> {
 }
 
 impl<L> Journal<L> {
+    /// Call it after every change of the file, and with its lock, so that no round is being written.
+    fn assert_invariants(&self, file: Option<&JournalFile>) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let (size, unit) = file.map_or((0, 0), |it| (it.size, it.unit));
+        assert_eq!(
+            *self.shape.lock(),
+            (size, unit),
+            "the metrics describe the file"
+        );
+        let ring = self.ring.lock();
+        // The first block of the file is its header.
+        let blocks = size
+            .checked_div(unit as u64)
+            .map_or(0, |all| all.saturating_sub(1));
+        assert_eq!(ring.blocks(), blocks, "the ring fills the file");
+        assert_eq!(
+            ring.next(),
+            self.written(),
+            "rounds are written one at a time"
+        );
+        ring.assert_invariants();
+    }
+
     /// Sets `log.journal.bytes`; 0 means no journal.
     pub fn configure(&self, bytes: u64) {
         self.wanted.store(bytes, Ordering::Relaxed);
@@ -254,11 +281,11 @@ impl<L> Journal<L> {
         *self.ring.lock() = Ring::new(blocks, self.written.load(Ordering::Relaxed));
         *self.shape.lock() = (size, opened.unit);
         *current = Some(opened);
+        self.assert_invariants(current.as_ref());
         Ok(())
     }
 
-    /// Invalidates all rounds at a clean stop. An older version that uses the directory afterwards
-    /// does not know the journal.
+    /// Invalidates all rounds at a clean stop.
     pub fn close(&self) -> io::Result<()> {
         match self.file.lock().take() {
             Some(JournalFile { file, size, .. }) => write_header(
@@ -380,6 +407,7 @@ impl<L> Journal<L> {
                 *file = None;
                 *self.shape.lock() = (0, 0);
                 *self.ring.lock() = Ring::new(0, next);
+                self.assert_invariants(None);
                 let path = dir.join(FILE_NAME);
                 let removed = disk
                     .remove_file(&path)

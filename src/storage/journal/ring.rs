@@ -1,6 +1,6 @@
 //! Which parts of the journal are in use, and which logs need them. Pure.
 //!
-//! Invariants:
+//! Invariants, which [`Ring::assert_invariants`] checks after every change:
 //! - a round is overwritten only when no log needs it or an earlier one;
 //! - the last written round is never overwritten by the next one. If the write of the next round is
 //!   interrupted, recovery finds the last one, and with it what it invalidated.
@@ -13,6 +13,9 @@ use klamm_base::ids::Offset;
 
 /// Segments are synced in this many steps while the journal is written once.
 const UPKEEP_STEPS: u64 = 128;
+
+/// With more rounds or logs, a check of all of them after every change would make a debug build too slow.
+const CHECKED_FULLY: usize = 256;
 
 /// The used part of a journal. `L` identifies a log to the caller.
 pub struct Ring<L> {
@@ -58,6 +61,48 @@ impl<L: Clone> Ring<L> {
             logs: HashMap::new(),
             since_upkeep: 0,
         }
+    }
+
+    pub fn assert_invariants(&self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        assert!(
+            self.rounds.back().is_none_or(|last| last.end == self.head),
+            "the last written round is in use"
+        );
+        assert!(
+            self.recovered_from <= self.oldest(),
+            "recovery reads every round in use"
+        );
+        if self.rounds.len().max(self.logs.len()) > CHECKED_FULLY {
+            return;
+        }
+        let mut places = Vec::from_iter(self.rounds.iter().map(|it| it.start..it.end));
+        places.sort_by_key(|it| it.start);
+        assert!(
+            places.is_sorted_by(|a, b| a.end <= b.start)
+                && places.iter().all(|it| it.end <= self.blocks),
+            "the rounds in use do not overlap, and are in the file: {places:?}"
+        );
+        let mut first_of = vec![0; self.rounds.len()];
+        for known in self.logs.values() {
+            let Some(first) = known.first else { continue };
+            assert!(
+                self.oldest() <= first && first <= known.last && known.last < self.next,
+                "all rounds that a log needs are in use"
+            );
+            first_of[(first - self.oldest()) as usize] += 1;
+        }
+        assert!(
+            self.rounds.iter().map(|it| it.first_of).eq(first_of),
+            "each round counts the logs that need it first"
+        );
+    }
+
+    /// Blocks for rounds.
+    pub fn blocks(&self) -> u64 {
+        self.blocks
     }
 
     /// The sequence number of the next round.
@@ -125,6 +170,7 @@ impl<L: Clone> Ring<L> {
             first_of,
         });
         self.drop_unused();
+        self.assert_invariants();
     }
 
     /// Records that the segments of a log have everything that rounds before `sequence` contain.
@@ -142,6 +188,7 @@ impl<L: Clone> Ring<L> {
             self.rounds[(first - oldest) as usize].first_of += 1;
         }
         self.drop_unused();
+        self.assert_invariants();
     }
 
     /// The handle of the log that has written the last entry with this key.
@@ -166,6 +213,7 @@ impl<L: Clone> Ring<L> {
         if let Some(known) = self.logs.get_mut(&key) {
             known.end = known.end.min(offset);
         }
+        self.assert_invariants();
     }
 
     /// Blocks in use.
@@ -187,6 +235,7 @@ impl<L: Clone> Ring<L> {
     pub fn grow_to(&mut self, blocks: u64) {
         assert!(blocks >= self.blocks);
         self.blocks = blocks;
+        self.assert_invariants();
     }
 
     /// About how many logs use the journal.

@@ -94,6 +94,8 @@ impl<'a, L> Round<'a, L> {
         debug_assert_eq!(ring.next(), sequence, "two rounds were written at once");
         ring.written(start, blocks, oldest, logs);
         self.journal.written.store(ring.next(), Ordering::Release);
+        drop(ring);
+        self.journal.assert_invariants(Some(&self.file));
         Ok(())
     }
 }

@@ -291,6 +291,7 @@ impl Log {
         self.help_the_disk(&segment, end)?;
         self.ask_for_flush(log_end, now);
         self.take_snapshot_if_due();
+        self.assert_invariants();
         Ok(())
     }
 

@@ -246,6 +246,7 @@ impl Log {
         new.rename_to(FileState::Live)
             .map_err(|error| self.must_not_fail(error))?;
         self.change_segments(|segments| drop(segments.splice(at..at + old.len(), [new.clone()])));
+        self.assert_invariants();
         Ok(true)
     }
 

@@ -77,6 +77,7 @@ impl Log {
         })?;
         self.push_segment(new);
         self.producers.set_map_end_offset(base_offset);
+        self.assert_invariants();
         self.take_snapshot()?;
         self.shared.flush_in_background();
         tracing::debug!(partition = %self.partition(), base_offset, "rolled a new segment");

@@ -1,12 +1,14 @@
 //! A partition's log: its segments in offset order, and the state derived from their records
 //! (Kafka's `UnifiedLog` and `LocalLog`).
 //!
-//! Invariants:
-//! - the last segment is the active segment; it always exists, and only it is written;
-//! - `segments[i].base_offset < segments[i+1].base_offset`, and every batch is in the last segment
-//!   whose base offset is not above the batch's;
-//! - `log_start ≤ high_watermark ≤ log_end` (asserted on every change), `recovery_point ≤
-//!   durable_end ≤ log_end`;
+//! Invariants, which [`Log::assert_invariants`] checks after every change:
+//! - the last segment is the active segment; it always exists, and has the last batch;
+//! - `segments[i].base_offset < segments[i+1].base_offset`;
+//! - `log_start ≤ high_watermark ≤ log_end`, and `recovery_point ≤ durable_end ≤ log_end`;
+//! - producer state and leader epochs end with the log.
+//!
+//! Invariants that need the records (test `random_operations_match_the_model`):
+//! - every batch is in the last segment whose base offset is not above the batch's;
 //! - producer state, leader epochs and the transaction index describe exactly the records below
 //!   `log_end`, unless the log is [incomplete](Log::incomplete).
 //!
@@ -17,6 +19,7 @@
 mod append;
 mod compaction;
 mod completeness;
+mod invariants;
 mod lifecycle;
 mod list_offsets;
 mod mending;
@@ -176,7 +179,7 @@ impl Log {
         log.set_config(config);
         log.publish_sizes();
         log.count_producers();
-        log.assert_offsets();
+        log.assert_invariants();
         log
     }
 

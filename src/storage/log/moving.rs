@@ -84,6 +84,6 @@ impl Log {
         self.request_flush_mark();
         // The flusher tells the waiting producers that their records are durable.
         self.request_flush();
-        self.assert_offsets();
+        self.assert_invariants();
     }
 }

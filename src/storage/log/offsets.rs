@@ -62,7 +62,7 @@ impl Log {
         let offset = offset.clamp(self.log_start_offset(), self.log_end_offset());
         self.shared.high_watermark.store(offset, Ordering::Release);
         self.producers.on_high_watermark_updated(offset);
-        self.assert_offsets();
+        self.assert_invariants();
         offset
     }
 
@@ -83,25 +83,13 @@ impl Log {
         moved
     }
 
-    pub(super) fn assert_offsets(&self) {
-        let (start, high_watermark, end) = (
-            self.log_start_offset(),
-            self.high_watermark(),
-            self.log_end_offset(),
-        );
-        assert!(
-            start <= high_watermark && high_watermark <= end,
-            "{}: {start} ≤ {high_watermark} ≤ {end}",
-            self.partition()
-        );
-    }
-
     // ---- Epochs ----
 
     /// Records that `epoch` starts at `start_offset`. The checkpoint file is written with the first
     /// sync of the epoch's records, so a failover of thousands of partitions waits for no file.
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch, start_offset: Offset) {
         self.epochs.assign(epoch, start_offset);
+        self.assert_invariants();
     }
 
     /// Whether an epoch that has records was not [handed over](Self::hand_over_epochs).

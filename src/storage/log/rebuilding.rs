@@ -72,6 +72,7 @@ impl Log {
         let high_watermark = self.high_watermark();
         self.producers.on_high_watermark_updated(high_watermark);
         self.recall_released_producers();
+        self.assert_invariants();
         Ok(())
     }
 }

@@ -62,7 +62,7 @@ impl Log {
             self.hand_over_epochs();
             return Err(error);
         }
-        self.assert_offsets();
+        self.assert_invariants();
         // Without a snapshot, the next start would read all downloaded records.
         self.producers.on_log_start_offset_incremented(start);
         self.take_snapshot()

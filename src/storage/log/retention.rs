@@ -61,6 +61,7 @@ impl Log {
         }
         self.maybe_increment_log_start_offset(end)?;
         self.remove_segments([oldest].iter(), now)?;
+        self.assert_invariants();
         Ok(true)
     }
 
@@ -82,7 +83,7 @@ impl Log {
         self.epochs.truncate_from_start(offset);
         self.write_epochs()?;
         self.producers.on_log_start_offset_incremented(offset);
-        self.assert_offsets();
+        self.assert_invariants();
         tracing::debug!(partition = %self.partition(), offset, "raised the log start offset");
         Ok(true)
     }

@@ -42,6 +42,7 @@ impl Log {
             // An epoch that started here without records may conflict with the leader's.
             self.epochs.truncate_from_end(self.log_end_offset());
             self.write_epochs()?;
+            self.assert_invariants();
             return Ok(false);
         }
         tracing::info!(partition = %self.partition(), from = self.log_end_offset(), target, "truncating");
@@ -244,7 +245,7 @@ impl Log {
         }
         self.write_epochs()?;
         self.recall_released_producers();
-        self.assert_offsets();
+        self.assert_invariants();
         Ok(())
     }
 
@@ -278,7 +279,7 @@ impl Log {
         self.rebuild_producers(end)?;
         self.sync_names()?;
         self.write_epochs()?;
-        self.assert_offsets();
+        self.assert_invariants();
         Ok(())
     }
 

@@ -23,7 +23,7 @@ keys! {
         "replica.fetch.wait.max.ms" = "500" => replica_fetch_wait_max_ms: i32 { millis, at_least(0) }
 
         /// Has no effect: a leader sends records at once.
-        "replica.fetch.min.bytes" = "1" => replica_fetch_min_bytes: i32 { bytes, at_least(0) }
+        "replica.fetch.min.bytes" = "1": i32 { bytes, at_least(0) }
 
         /// Maximum bytes of one partition in a message to a follower. A larger first batch is sent
         /// whole. Up to four times as much can be in flight per partition.

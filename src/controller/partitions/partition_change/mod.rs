@@ -3,19 +3,26 @@
 //! Order of the steps: the leader's hand-over, complete the reassignment, ELR, election, successors, leader epoch if replicas were
 //! removed, ELR fields, ISR, last known ELR, assignment.
 //!
-//! Invariants:
-//! - an election prefers replicas in the ISR, then in the ELR, then the winner of a
-//!   [comparison](super::comparison). The winner of an unclean election is marked as recovering
+//! Invariants, which [`PartitionChangeBuilder::assert_invariants`] checks on every change:
+//! - a leader comes from the ISR, the ELR or a [comparison](super::comparison) that proves its log. The winner of
+//!   any other election is marked as recovering
 //! - the ELR and the last known ELR are empty whenever the leader may commit records: they would not get
 //!   them. So the minimum ISR is the one that the leader uses
 //! - a running leader is replaced only at its own request ([`hand_over`])
-//! - a drained broker leads only if no other replica in the ISR or ELR may lead and has room. So
-//!   any change of a partition passes its lead on as soon as that is possible
-//! - a reassignment drops replicas only when one that stays has every committed record on its disk
 //! - without ELR, the ISR never becomes empty
-//! - a change without effect writes no record
+//!
+//! Invariants about choices:
+//! - an election prefers replicas in the ISR, then in the ELR, then the winner of a comparison (test
+//!   `isr_is_preferred_to_elr`)
+//! - a drained broker leads only if no other replica in the ISR or ELR may lead and has room. So any change of a
+//!   partition transfers its leadership as soon as that is possible (test
+//!   `a_drained_node_leads_only_what_no_other_can_until_it_resumes`)
+//! - a reassignment drops replicas only when one that stays has every committed record on its disk (test
+//!   `replicas_are_dropped_after_a_leader_that_stays_has_confirmed_its_flush`)
+//! - a change without effect writes no record (test `directories_move_with_their_replicas`)
 
 mod hand_over;
+mod invariants;
 
 use std::collections::BTreeSet;
 
@@ -200,6 +207,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             ..Default::default()
         };
         self.complete_reassignment();
+        let leader_ran = self.leader_runs();
         let planned = self.plan_leader();
         self.populate_elr();
         self.elect(planned, &mut change);
@@ -235,10 +243,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         if change.recovering.is_none() && self.recovering != self.partition.recovering {
             change.recovering = Some(self.recovering);
         }
-        debug_assert!(
-            self.elr_enabled || change.isr.as_ref().is_none_or(|isr| !isr.is_empty()),
-            "without ELR the ISR never becomes empty"
-        );
+        self.assert_invariants(&change, leader_ran);
         (!change.is_empty()).then_some(change)
     }
 
