@@ -75,7 +75,7 @@ def wait_for_three_voters(pod: Container) -> None:
     )
 
 
-def survive_mishaps(
+def survive_faults(
     release: Release, values: dict[str, Any], login: str, env: dict[str, str]
 ) -> None:
     """Updates the pods, replaces a volume and kills all pods, while a client writes."""
@@ -124,19 +124,19 @@ def survive_mishaps(
         assert sorted(map(int, read.split())) == written, "records are lost or duplicated"
 
 
-def open_cluster_survives_mishaps(network: Network) -> None:
+def open_cluster_survives_faults(network: Network) -> None:
     values = {"external": {"enabled": True, "allowOpen": True}}
-    survive_mishaps(Release(network), values, "", {})
+    survive_faults(Release(network), values, "", {})
 
 
-def secured_cluster_survives_mishaps(network: Network) -> None:
+def secured_cluster_survives_faults(network: Network) -> None:
     release = Release(network)
     new_certificate(WORK / "certificate", CERTIFICATE_NAMES)
     security = {"enabled": True, "tlsSecret": "certificate"}
     values = {"external": {"enabled": True}, "security": security}
     release.apply(values)
     password = {"KLAMM_PASSWORD": release.secret(NAME, "admin-password") or ""}
-    survive_mishaps(release, values, "--user admin --ca /ca.crt", password)
+    survive_faults(release, values, "--user admin --ca /ca.crt", password)
 
     stranger = f"topic list --timeout 10 -b {HOST_IP}:{FIRST_NODE_PORT}"
     for options in ("", f"--ca {WORK}/ca.crt", f"--ca {WORK}/ca.crt --user admin"):
@@ -315,8 +315,8 @@ def update_stops_no_second_pod(network: Network) -> None:
 
 
 ALL = [
-    secured_cluster_survives_mishaps,
-    open_cluster_survives_mishaps,
+    secured_cluster_survives_faults,
+    open_cluster_survives_faults,
     cluster_grows_and_shrinks,
     secured_cluster_is_restored,
     pods_get_their_service_account,

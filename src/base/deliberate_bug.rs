@@ -126,7 +126,7 @@ pub enum Bug {
     /// A schedule releases records while it reads the log again.
     CursorMovesInRefill,
     /// A running leader gives up its lead before its successor has its records.
-    EarlyHandOver,
+    EarlyLeadershipTransfer,
     /// A request reserves its memory in steps, and waits for more while it holds some.
     PartialReservation,
 }

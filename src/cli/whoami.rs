@@ -30,7 +30,7 @@ pub struct WhoamiArgs {
 }
 
 #[derive(Serialize)]
-struct Answer {
+struct Output {
     principal: String,
     groups: Vec<String>,
     is_authenticated: bool,
@@ -49,7 +49,7 @@ pub fn run(args: WhoamiArgs) -> Result {
             ));
         };
         let now = Clock::system().wall_ms();
-        let answer = Answer {
+        let answer = Output {
             principal: format!("{USER}{}", &*session.user),
             groups: session.groups.iter().map(|it| it.to_string()).collect(),
             is_authenticated: session.is_authenticated,
@@ -61,7 +61,7 @@ pub fn run(args: WhoamiArgs) -> Result {
     })
 }
 
-impl Answer {
+impl Output {
     fn text(&self, now: TimestampMs) -> String {
         let login = if self.is_authenticated {
             ""

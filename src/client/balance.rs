@@ -26,7 +26,7 @@ const SUBJECT: &str = "the balancing of the cluster";
 /// The subject of errors of requests that change nothing.
 pub const STATE_SUBJECT: &str = "the planned moves of the cluster";
 /// Longest wait for details that a command can do without.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Client {
     /// Sends a request, and returns the state after it.
@@ -112,7 +112,7 @@ impl Client {
 
     async fn nodes_that(&self, test: fn(&BalancedNode) -> bool) -> BTreeSet<BrokerId> {
         let request = BalanceRequest::of(Action::Describe);
-        let state = timeout(PATIENCE, self.try_balance(&request)).await;
+        let state = timeout(TIMEOUT, self.try_balance(&request)).await;
         let nodes = state.into_iter().flatten().flat_map(|state| state.nodes);
         nodes.filter(test).map(|it| it.id).collect()
     }
@@ -132,7 +132,7 @@ impl Client {
             }
         }
         let asked = added.into_iter();
-        let asked = asked.map(|(id, topics)| timeout(PATIENCE, dirs_of(self, id, Some(topics))));
+        let asked = asked.map(|(id, topics)| timeout(TIMEOUT, dirs_of(self, id, Some(topics))));
         let answers = join_all(asked).await;
         let dirs = answers.iter().flatten().flatten().flatten();
         dirs.flat_map(Dir::replicas).map(|(_, size)| size).sum()

@@ -234,12 +234,12 @@ impl Client {
             let (mut untried, mut attempts) = (addresses.iter(), FuturesUnordered::new());
             loop {
                 attempts.extend(untried.next().map(|address| self.open(address)));
-                let patience = if untried.len() > 0 {
+                let time_limit = if untried.len() > 0 {
                     NEXT_ADDRESS_AFTER
                 } else {
                     Duration::MAX
                 };
-                match timeout(patience, attempts.next()).await {
+                match timeout(time_limit, attempts.next()).await {
                     Ok(Some(Ok(connection))) => return Ok(connection),
                     Ok(Some(Err(error))) => tried.push(error),
                     Ok(None) => break,

@@ -15,7 +15,7 @@ use klamm_protocol::events::{DescribeEventsRequest, DescribeEventsResponse, LIMI
 
 impl NodeResponse for DescribeEventsResponse {
     const SUBJECT: &str = "the events";
-    const PATIENCE: Duration = Duration::from_secs(3);
+    const TIMEOUT: Duration = Duration::from_secs(3);
 
     fn sender(&self) -> (&str, BrokerId) {
         (&self.cluster_id, self.node_id)

@@ -25,7 +25,7 @@ pub trait NodeResponse {
     /// What an error is about.
     const SUBJECT: &str;
     /// Longest time to wait for it.
-    const PATIENCE: Duration;
+    const TIMEOUT: Duration;
 
     /// The cluster and the node.
     fn sender(&self) -> (&str, BrokerId);
@@ -143,7 +143,7 @@ pub async fn ask_node<R: ApiRequest<Response: NodeResponse>>(
         return Err(Gap::Older);
     }
     let response = timeout(
-        R::Response::PATIENCE,
+        R::Response::TIMEOUT,
         connection.send_version(request, VERSION),
     )
     .await;

@@ -11,18 +11,18 @@ use klamm_protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
 use klamm_protocol::peer::VERSION;
 
 /// Longest time to wait for a node. Commands must answer while parts of the cluster do not.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What answers at an address.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum ProbeResponse {
     Nothing,
     /// A broker of Kafka, or a node of an earlier klamm.
     Broker,
     Node(DescribeNodeResponse),
 }
 
-impl Answer {
+impl ProbeResponse {
     pub fn node(&self) -> Option<&DescribeNodeResponse> {
         match self {
             Self::Node(node) => Some(node),
@@ -33,17 +33,17 @@ impl Answer {
 
 impl Client {
     /// Uses a connection of its own, because another cluster may answer.
-    pub async fn describe_node(&self, address: &Address) -> Answer {
+    pub async fn describe_node(&self, address: &Address) -> ProbeResponse {
         let asking = async {
             let connection = self.open_unshared(address).await?;
             if !connection.versions().is_klamm() {
-                return Some(Answer::Broker);
+                return Some(ProbeResponse::Broker);
             }
             let response = connection.send_version(&DescribeNodeRequest {}, VERSION);
-            response.await.ok().map(Answer::Node)
+            response.await.ok().map(ProbeResponse::Node)
         };
-        let answer = timeout(PATIENCE, asking).await;
-        answer.ok().flatten().unwrap_or(Answer::Nothing)
+        let answer = timeout(TIMEOUT, asking).await;
+        answer.ok().flatten().unwrap_or(ProbeResponse::Nothing)
     }
 
     /// Whether there are topics that this user may not describe. Metadata responses omit them. Kafka

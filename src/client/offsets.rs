@@ -21,7 +21,7 @@ use klamm_network::connection::ClientError;
 use klamm_network::connection::Connection;
 
 /// A new leader returns OFFSET_NOT_AVAILABLE, too, until its followers have fetched.
-const NEW_LEADER_PATIENCE: Duration = Duration::from_secs(1);
+const NEW_LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The offset to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl Client {
             let began = Instant::now();
             self.ask_leaders(wanted, async |connection, wanted| {
                 let mut found = ask(connection, wanted, IsolationLevel::ReadUncommitted).await?;
-                if began.elapsed() > NEW_LEADER_PATIENCE {
+                if began.elapsed() > NEW_LEADER_TIMEOUT {
                     let lasting = found
                         .values_mut()
                         .filter(|it| **it == Err(ErrorCode::OffsetNotAvailable));

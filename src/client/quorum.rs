@@ -15,12 +15,12 @@ use klamm_network::connection::ClientError;
 const METADATA: &str = "__cluster_metadata";
 
 /// Longest time to wait for a controller. Without one, the answer takes much longer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Client {
     /// The active controller; `None` if there is none. Metadata responses name any broker instead.
     pub async fn active_controller(&self) -> Result<Option<BrokerId>, ClientError> {
-        match tokio::time::timeout(PATIENCE, self.describe_quorum()).await {
+        match tokio::time::timeout(TIMEOUT, self.describe_quorum()).await {
             Ok(described) => Ok(described?.map(|quorum| quorum.leader_id.0)),
             Err(_) => Ok(None),
         }

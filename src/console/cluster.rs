@@ -21,7 +21,7 @@ use klamm_client::status::judgement::judge;
 use klamm_web::{Error, Request, Response, response};
 
 /// Longest time to wait for the disks of a node.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 pub async fn session(console: Arc<Console>, request: Request) -> Result<Response, Error> {
     let (session, broker) = (&request.caller.session, console.node.broker());
@@ -109,6 +109,6 @@ impl Counts {
 
 /// None if the node does not answer; the status reports that.
 async fn disks(client: &Client, node: BrokerId) -> Vec<Dir> {
-    let answer = timeout(PATIENCE, dirs_of(client, node, Some(Vec::new()))).await;
+    let answer = timeout(TIMEOUT, dirs_of(client, node, Some(Vec::new()))).await;
     answer.ok().and_then(Result::ok).unwrap_or_default()
 }

@@ -51,7 +51,7 @@ struct Admitted(Arc<Calls>, Call);
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Wish {
+struct RedriveRequest {
     /// From the previous answer: the next offset and the end of each partition that is left.
     cursor: Option<BTreeMap<i32, (Offset, Offset)>>,
     forget_skipped: bool,
@@ -81,12 +81,12 @@ async fn redrive(
     let from = from.ok_or_else(|| Error::new(404, format!("group {group} has no {TOPIC_KEY}")))?;
     check_topic(&caller, Read, &from)?;
 
-    let wish: Wish = request.json().await?;
+    let asked: RedriveRequest = request.json().await?;
     let sends_for = execute.then(|| group.clone());
     let options = RedriveOptions {
         group,
         execute,
-        forget_skipped: execute && wish.forget_skipped,
+        forget_skipped: execute && asked.forget_skipped,
         read_max_bytes: READ_BYTES,
     };
     let session = caller.session.clone();
@@ -100,7 +100,7 @@ async fn redrive(
         let mut run = Redrive::open(client, &topic, options)
             .await
             .map_err(explained)?;
-        let mut answer = work_for_a_while(&mut run, wish).await;
+        let mut answer = work_for_a_while(&mut run, asked).await;
         let topics = run.summary().records.keys();
         let unwritable = topics.filter(|topic| !session.may_quietly(Write, Topic, topic));
         answer["unwritable"] = json!(unwritable.collect::<Vec<_>>());
@@ -110,7 +110,7 @@ async fn redrive(
 }
 
 /// An error is a part of the answer, because the records before it were sent.
-async fn work_for_a_while(run: &mut Redrive, wish: Wish) -> Value {
+async fn work_for_a_while(run: &mut Redrive, asked: RedriveRequest) -> Value {
     let mut open = BTreeMap::new();
     for source in &run.sources {
         let ranges = source.progress.open().iter();
@@ -118,7 +118,7 @@ async fn work_for_a_while(run: &mut Redrive, wish: Wish) -> Value {
         let ranges = ranges.map(|it| (it.start, Some(it.end).filter(|end| *end < Offset::MAX)));
         open.insert(source.partition.partition, ranges.collect::<Vec<_>>());
     }
-    if let Some(cursor) = wish.cursor {
+    if let Some(cursor) = asked.cursor {
         run.sources.retain_mut(|source| {
             let Some(&(next, end)) = cursor.get(&source.partition.partition) else {
                 return false;

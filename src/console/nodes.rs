@@ -18,7 +18,7 @@ use klamm_network::connection::ClientError;
 use klamm_web::{Error, Request, Response, response};
 
 /// Longest time to wait for the node.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Serialize)]
 struct Replica<'a> {
@@ -44,7 +44,7 @@ async fn in_time<T>(
     asking: impl Future<Output = Result<T, ClientError>>,
 ) -> Result<T, Error> {
     let silent = |_| Error::new(503, format!("node {node} does not answer"));
-    Ok(timeout(PATIENCE, asking).await.map_err(silent)??)
+    Ok(timeout(TIMEOUT, asking).await.map_err(silent)??)
 }
 
 /// The metadata has the replicas of a node that is down, too.

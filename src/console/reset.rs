@@ -19,7 +19,7 @@ use klamm_network::connection::ClientError;
 use klamm_web::{Error, Request, Response, response};
 
 #[derive(Deserialize)]
-struct Wish {
+struct ResetOptions {
     /// All topics of the group if it is missing.
     topic: Option<String>,
     /// All partitions of the group in that topic if it is missing.
@@ -48,22 +48,31 @@ struct Change {
 
 pub async fn preview(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
     let name = required(&request, "name")?;
-    let wish: Wish = request.json().await?;
-    if wish.partition.is_some() && wish.topic.is_none() {
+    let options: ResetOptions = request.json().await?;
+    if options.partition.is_some() && options.topic.is_none() {
         return Err(Error::new(400, "name the topic of the partition"));
     }
     let client = request.caller.client();
     let mut group = Group::describe(client, &name).await?;
-    if wish.partition.is_some() {
-        let topics = wish.topic.iter().cloned().collect();
+    if options.partition.is_some() {
+        let topics = options.topic.iter().cloned().collect();
         group.add_unread_partitions(client, &topics).await?;
     }
     let is_share = group.description.is_share();
     let mut rows = group.rows;
-    rows.retain(|row| wish.topic.as_ref().is_none_or(|topic| *topic == row.topic));
-    rows.retain(|row| wish.partition.is_none_or(|number| number == row.partition));
+    rows.retain(|row| {
+        options
+            .topic
+            .as_ref()
+            .is_none_or(|topic| *topic == row.topic)
+    });
+    rows.retain(|row| {
+        options
+            .partition
+            .is_none_or(|number| number == row.partition)
+    });
     let mut at_time = BTreeMap::new();
-    let target = match wish.to {
+    let target = match options.to {
         To::Earliest => Target::Earliest,
         To::Latest => Target::Latest,
         To::Offset(offset) => Target::Offset(offset),

@@ -234,7 +234,7 @@ impl World {
     }
 
     /// Every leader that is asked to hand over does so, to its first successor in the ISR.
-    pub fn hand_over(&mut self) {
+    pub fn transfer_leadership(&mut self) {
         for topic in self.image.clone().topics().iter_by_id() {
             for (index, partition) in topic.iter() {
                 let mut successors = partition.successors().iter();

@@ -67,7 +67,7 @@ impl<S: Shard> Mailbox<S> {
     /// Submits a request; requests are decided in the order of these calls. A full mailbox rejects
     /// it. Blocking instead would hold up other requests of the connection, whose replies this
     /// shard may be waiting for.
-    pub fn submit(&self, request: S::Request) -> Answer<S::Response> {
+    pub fn submit(&self, request: S::Request) -> PendingResponse<S::Response> {
         let (reply, answer) = oneshot::channel();
         match self.requests.try_send(Envelope { request, reply }) {
             Ok(()) => {}
@@ -77,7 +77,7 @@ impl<S: Shard> Mailbox<S> {
             // Dropping the envelope resolves its reply with an error.
             Err(TrySendError::Closed(_)) => {}
         }
-        Answer(answer)
+        PendingResponse(answer)
     }
 
     /// Sends a notice, which is handled before requests submitted later. There is no reply.
@@ -90,9 +90,9 @@ impl<S: Shard> Mailbox<S> {
 /// The reply to a submitted request. Dropping it does not cancel the request.
 #[must_use]
 #[derive(Debug)]
-pub struct Answer<R>(oneshot::Receiver<Result<R, ErrorCode>>);
+pub struct PendingResponse<R>(oneshot::Receiver<Result<R, ErrorCode>>);
 
-impl<R> Future for Answer<R> {
+impl<R> Future for PendingResponse<R> {
     /// `NotCoordinator`, `CoordinatorLoadInProgress`, `CoordinatorNotAvailable`, or an error of the
     /// log.
     type Output = Result<R, ErrorCode>;

@@ -19,8 +19,8 @@ use klamm_network::security::tls::ServerTls;
 use klamm_server::listener::Listener;
 
 /// The longest delay of a start. The address may lead nowhere from this machine.
-const FIRST_PATIENCE: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(10);
+const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const INTERVAL: Duration = Duration::from_secs(5);
 const CONCERN: &str = "address-of-another-cluster";
 
@@ -83,9 +83,9 @@ impl Watch {
         loop {
             let occupied = self
                 .look(if first.is_some() {
-                    FIRST_PATIENCE
+                    FIRST_TIMEOUT
                 } else {
-                    PATIENCE
+                    TIMEOUT
                 })
                 .await;
             self.broker
@@ -120,13 +120,13 @@ impl Watch {
     }
 
     /// An address without an answer proves nothing.
-    async fn look(&self, patience: Duration) -> Option<Occupied> {
+    async fn look(&self, time_limit: Duration) -> Option<Occupied> {
         let looks = self.addresses().into_iter().map(async |(address, tls)| {
             let asking = async {
                 let (tls, resolver) = (tls.map(|tls| tls.client()), self.broker.peers.resolver());
                 cluster_id_at(&open(&address, self.broker.id, tls, resolver).await?).await
             };
-            let cluster_id = timeout(patience, asking).await.ok()?.ok()??;
+            let cluster_id = timeout(time_limit, asking).await.ok()?.ok()??;
             (cluster_id != self.broker.replicas.logs.cluster_id()).then_some(Occupied {
                 address,
                 cluster_id,

@@ -17,7 +17,7 @@ use klamm_network::peer::{Peers, Rejection};
 
 /// Longest time to wait for a process that accepts connections, but does not answer. It may be the
 /// original, paused or overloaded, or any other program.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECTING: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
@@ -26,7 +26,7 @@ pub(super) async fn check(peers: &Peers, previous: &Address) -> Result<(), Start
     if has_bug(Bug::CopyReplacesNode) {
         return Ok(());
     }
-    let (id, deadline) = (peers.id(), Instant::now() + PATIENCE);
+    let (id, deadline) = (peers.id(), Instant::now() + TIMEOUT);
     let mut is_waiting = false;
     loop {
         match peers.find_original(previous).await {
@@ -40,7 +40,7 @@ pub(super) async fn check(peers: &Peers, previous: &Address) -> Result<(), Start
         }
         if !std::mem::replace(&mut is_waiting, true) {
             info!(
-                "still starting: a process at {previous}, the previous address of this node, does not answer; waiting up to {PATIENCE:?} to learn whether it is node {id}"
+                "still starting: a process at {previous}, the previous address of this node, does not answer; waiting up to {TIMEOUT:?} to learn whether it is node {id}"
             );
         }
         sleep(RETRY_AFTER).await;

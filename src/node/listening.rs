@@ -21,7 +21,7 @@ use klamm_link::Links;
 use klamm_network::security::tls::ServerTls;
 use klamm_server::limits::{Bounds, ConnectionLimits, sockets_of_process};
 use klamm_server::listener::{self, Bound, Listener};
-use klamm_server::lobby::Lobby;
+use klamm_server::overflow_queue::OverflowQueue;
 use klamm_server::shared::Shared;
 use klamm_storage::FileCache;
 
@@ -120,7 +120,7 @@ pub(super) fn serve(
     let shared = Shared {
         broker: broker.clone(),
         node_listener: bound[config.node_listener()].name().into(),
-        lobby: Lobby::new(limits.for_nodes() / 2),
+        overflow_queue: OverflowQueue::new(limits.for_nodes() / 2),
         limits,
         frame_limit: network.largest_request(),
         idle_after: match network.connections_max_idle_ms {
@@ -129,7 +129,7 @@ pub(super) fn serve(
             ms => Duration::from_millis(ms as u64),
         },
         connections: tasks.clone(),
-        successions: Arc::default(),
+        fences: Arc::default(),
         stop: stop.clone(),
     };
     let http = klamm_http::front::start(shared.clone());

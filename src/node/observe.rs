@@ -35,7 +35,7 @@ use klamm_storage::cleaner::CleanerStats;
 use klamm_tier::Tier;
 
 /// A scrape must show a hanging disk, and not hang with it. It waits this long for one partition.
-const STUCK_PATIENCE: Duration = Duration::from_secs(1);
+const STUCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The components of a running node that are observed.
 pub(super) struct Observed {
@@ -137,11 +137,11 @@ impl Observed {
         out.quotas(QuotaKind::ALL.map(|kind| broker.quotas.gauges(kind, now)));
         out.replication_lag(broker.replication.following.max_lag());
         broker.replication.collect(out, now);
-        let patience = Cell::new(STUCK_PATIENCE);
+        let time_limit = Cell::new(STUCK_TIMEOUT);
         let is_stuck = |partition: &Partition| {
-            let is_stuck = partition.stays_stuck(patience.get());
+            let is_stuck = partition.stays_stuck(time_limit.get());
             if is_stuck {
-                patience.set(Duration::ZERO);
+                time_limit.set(Duration::ZERO);
             }
             is_stuck
         };

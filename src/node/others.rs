@@ -28,7 +28,7 @@ const SEARCH_EVERY: Duration = Duration::from_millis(500);
 /// A node that hears of no leader for this time may be lost itself.
 const LOST: Duration = Duration::from_secs(2);
 /// The user learns after this time what a starting node waits for.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// The log repeats that after this time.
 const REMIND_AFTER: Duration = Duration::from_secs(60);
 
@@ -47,7 +47,7 @@ pub(super) fn places(broker: &Broker, config: &BrokerConfig, own: Option<Address
 pub(super) async fn find(broker: &Broker, places: &[Address]) -> ! {
     let searching = async {
         let _concern = ClearOnDrop(broker.concerns());
-        let (mut told, mut due) = (String::new(), Instant::now() + PATIENCE);
+        let (mut told, mut due) = (String::new(), Instant::now() + TIMEOUT);
         let patient_until = due;
         let mut turns = 0..;
         loop {

@@ -19,7 +19,7 @@ use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
 use klamm_broker::Broker;
 
 /// Longest time to ask for the members.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Members get their vote within this time after they have joined.
 const SETTLING: Duration = Duration::from_secs(1);
 /// Pause between two questions of a node that waits for its vote.
@@ -76,7 +76,7 @@ impl Standing {
     /// The standing after a start. The third node waits briefly for its vote, so that the cluster
     /// survives a failure as soon as this node says that it is ready.
     pub(super) async fn settled(broker: &Broker) -> Option<Self> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let standing = Self::of(broker).await?;
             if standing.is_final() || Instant::now() >= deadline {
@@ -93,7 +93,7 @@ impl Standing {
             .with_partitions(vec![PartitionData::default()]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
         let asking = broker.controller.describe_quorum(request);
-        let response = timeout(PATIENCE, asking).await.ok()?.ok()?;
+        let response = timeout(TIMEOUT, asking).await.ok()?.ok()?;
         let partition = response.topics.first()?.partitions.first()?;
         let image = broker.controller.image();
         Some(Self {

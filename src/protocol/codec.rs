@@ -28,8 +28,8 @@ pub trait ApiRequest: ApiMessage {
     const KEY: i16;
     type Response: ApiMessage;
 
-    /// Checks and reads a received body in one pass, if it has the [usual](crate::usual) form.
-    fn read_usual(_version: i16, _body: &Bytes) -> Option<Self> {
+    /// Checks and reads a received body in one pass, if it qualifies for the [fast path](crate::fast_path).
+    fn read_fast(_version: i16, _body: &Bytes) -> Option<Self> {
         None
     }
 

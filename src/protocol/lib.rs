@@ -10,6 +10,7 @@ pub mod connections;
 pub mod dead_letter;
 pub mod doctor;
 pub mod events;
+pub mod fast_path;
 pub mod fields;
 pub mod frame;
 pub mod front;
@@ -32,7 +33,6 @@ pub mod share;
 pub mod share_state;
 pub mod streams;
 pub mod supplement;
-pub mod usual;
 pub mod voters;
 mod wire;
 

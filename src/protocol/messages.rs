@@ -23,7 +23,7 @@ use super::supplement::{DeleteGroupsResponse, DescribeLogDirsResponse};
 /// the frame.
 #[inline]
 pub fn decode_request<R: ApiRequest>(version: i16, mut body: Bytes) -> Result<R, CodecError> {
-    if let Some(request) = R::read_usual(version, &body) {
+    if let Some(request) = R::read_fast(version, &body) {
         return Ok(request);
     }
     check_sizes(R::KEY, version, &body)?;
@@ -166,8 +166,8 @@ macro_rules! implement {
             const KEY: i16 = <FetchRequest as Request>::KEY;
             type Response = FetchResponse;
 
-            fn read_usual(version: i16, body: &Bytes) -> Option<Self> {
-                crate::usual::fetch::read(version, body)
+            fn read_fast(version: i16, body: &Bytes) -> Option<Self> {
+                crate::fast_path::fetch::read(version, body)
             }
         }
     };

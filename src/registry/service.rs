@@ -19,12 +19,12 @@ use klamm_base::ErrorCode;
 use klamm_broker::api::audit::UNRECORDED;
 use klamm_broker::api::session::Session;
 use klamm_network::quota::QuotaKind;
-use klamm_web::{Error, Node, Threads, Turns, quota};
+use klamm_web::{Error, Node, Threads, UserPermits, quota};
 
 /// Most decisions that do long work at the same time.
 const THREADS: usize = 4;
 /// Long enough for an election, and shorter than the timeout of usual HTTP clients.
-const WRITE_PATIENCE: Duration = Duration::from_secs(20);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longest part of that time in which a change waits for the produce quota of its caller.
 const THROTTLE_MAX: Duration = Duration::from_secs(10);
 
@@ -48,7 +48,7 @@ pub struct Service {
     pub reader: Reader,
     writer: Mutex<Writer>,
     /// A user has one change at a time, so that each is charged before the next one begins.
-    turns_to_write: Turns,
+    write_permits: UserPermits,
     pub cache: Arc<Cache>,
     threads: Threads,
 }
@@ -63,7 +63,7 @@ impl Service {
         Self {
             reader: Reader::new(node),
             writer: Mutex::new(Writer::new(node)),
-            turns_to_write: Turns::new(1),
+            write_permits: UserPermits::new(1),
             cache: Arc::default(),
             threads: Threads::new(THREADS),
         }
@@ -122,9 +122,9 @@ impl Service {
         mut view: Arc<View>,
         mut decision: Decision<T>,
     ) -> Result<T, Error> {
-        let deadline = Instant::now() + WRITE_PATIENCE;
-        let turn = timeout_at(deadline, self.turns_to_write.take(&job.session)).await;
-        let _turn = turn.map_err(|_| timed_out(None))?;
+        let deadline = Instant::now() + WRITE_TIMEOUT;
+        let permit = timeout_at(deadline, self.write_permits.take(&job.session)).await;
+        let _permit = permit.map_err(|_| timed_out(None))?;
         charge(&job.session, &decision.records, deadline).await?;
         let writer = timeout_at(deadline, self.writer.lock()).await;
         let mut writer = writer.map_err(|_| timed_out(None))?;
@@ -217,7 +217,7 @@ async fn charge(session: &Session, records: &[Record], deadline: Instant) -> Res
         return Ok(());
     }
     let throttle = quota::remaining_throttle(session, QuotaKind::Produce);
-    let for_writing = WRITE_PATIENCE - THROTTLE_MAX;
+    let for_writing = WRITE_TIMEOUT - THROTTLE_MAX;
     if !throttle.is_zero() && Instant::now() + throttle + for_writing > deadline {
         let (principal, seconds) = (session.principal(), throttle.as_secs() + 1);
         let message = format!(

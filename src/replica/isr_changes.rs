@@ -1,4 +1,4 @@
-//! Collects the changes of in-sync replicas and the hand-overs that the partitions of this broker need, and turns them
+//! Collects the changes of in-sync replicas and the leadership transfers that the partitions of this broker need, and turns them
 //! into requests to the controller. Reads no clock. Pure.
 //!
 //! Invariants: one request is open at a time, for all partitions together; a partition with an open

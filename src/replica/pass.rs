@@ -11,7 +11,7 @@ use crate::fetch_subscription::Place;
 use crate::partition::{
     Backlog, FollowerFetch, FollowerRead, Partition, PartitionRead, Restriction,
 };
-use crate::throttle::{Limit, Lines, Marks, Throttles, Turn};
+use crate::throttle::{Limit, Lines, Marks, Permit, Throttles};
 
 /// Reads a partition. Records that it holds back are read if the throttles permit.
 pub(super) fn read_throttled(
@@ -25,8 +25,8 @@ pub(super) fn read_throttled(
         lines.leave(fetch.place);
         return Ok((read, Some(Pass::Exempt)));
     };
-    let has_turn = fetch.backlog != Backlog::Hold;
-    let Some(pass) = Pass::request(lines, fetch.place, restriction, has_turn, now) else {
+    let has_permit = fetch.backlog != Backlog::Hold;
+    let Some(pass) = Pass::request(lines, fetch.place, restriction, has_permit, now) else {
         return Ok((read, None));
     };
     (fetch.is_progress, fetch.backlog) = (false, Backlog::Read);
@@ -41,7 +41,7 @@ pub(super) fn read_throttled(
 /// The permission for one read of records that a throttle may apply to.
 pub(super) enum Pass {
     /// The leader's throttle pays.
-    Turn(Limit, Turn),
+    Permit(Limit, Permit),
     /// The credit of the follower pays, up to this size.
     Credit(usize),
     /// The leader has no limit. The follower may have one.
@@ -57,19 +57,19 @@ impl Pass {
         lines: &mut Lines<Place>,
         place: Place,
         restriction: Restriction,
-        follower_has_turn: bool,
+        follower_has_permit: bool,
         now: Mono,
     ) -> Option<Self> {
         let limit = lines.throttles().limit_of(restriction.marks);
-        match limit.filter(|_| follower_has_turn) {
+        match limit.filter(|_| follower_has_permit) {
             Some(limit) => {
-                if let Some(turn) = lines.take_turn(limit, place, now) {
-                    return Some(Pass::Turn(limit, turn));
+                if let Some(permit) = lines.take_permit(limit, place, now) {
+                    return Some(Pass::Permit(limit, permit));
                 }
             }
             None => lines.leave(place),
         }
-        if limit.is_none() && follower_has_turn {
+        if limit.is_none() && follower_has_permit {
             return Some(Pass::Unlimited);
         }
         // Kafka's throttle covers all records.
@@ -79,7 +79,7 @@ impl Pass {
 
     fn bytes(&self) -> usize {
         match self {
-            Pass::Turn(_, turn) => turn.bytes(),
+            Pass::Permit(_, permit) => permit.bytes(),
             Pass::Credit(bytes) => *bytes,
             Pass::Unlimited | Pass::Exempt => usize::MAX,
         }
@@ -100,7 +100,7 @@ impl Bill {
     /// Whether a throttle of the leader or of the follower applies.
     pub(super) fn is_limited(&self, follower_is_throttled: bool) -> bool {
         match self.pass {
-            Pass::Turn(..) | Pass::Credit(_) => true,
+            Pass::Permit(..) | Pass::Credit(_) => true,
             Pass::Unlimited => follower_is_throttled,
             Pass::Exempt => false,
         }
@@ -116,7 +116,7 @@ impl Bill {
     ) {
         read.is_exempt = matches!(self.pass, Pass::Credit(_) | Pass::Exempt);
         let limit = match self.pass {
-            Pass::Turn(limit, _) => Some(limit),
+            Pass::Permit(limit, _) => Some(limit),
             _ => None,
         };
         throttles.count(self.marks, limit, read.len);

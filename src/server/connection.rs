@@ -28,16 +28,16 @@ use tokio::time::Sleep;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use crate::closed::{Closed, invalid_frame, unreadable};
-use crate::handover::{HttpConnection, begins_http};
+use crate::fencing::Fences;
 use crate::input::Input;
 use crate::limits::Admission;
 use crate::measured::{Measured, Stopwatch};
 use crate::node_watch::NodeWatch;
+use crate::protocol_detection::{HttpConnection, begins_http};
 use crate::sending;
 use crate::shared::Shared;
 use crate::stream::Stream;
-use crate::succession::Successions;
-use crate::turn::Turn;
+use crate::write_budget::WriteBudget;
 use klamm_base::disk;
 use klamm_base::metrics::Exchange;
 use klamm_base::tasks::ThreadHandle;
@@ -63,7 +63,7 @@ const MAY_BE_EVICTED: Duration = Duration::from_millis(100);
 /// A client that takes no byte of a response for this long has stopped reading.
 const STOPPED_AFTER: Duration = Duration::from_secs(5);
 
-enum Answer {
+enum QueuedResponse {
     Ready(Outbox),
     Waiting {
         future: Pending<Result<(Outbox, Answered), String>>,
@@ -72,7 +72,7 @@ enum Answer {
 }
 
 struct Queued {
-    answer: Answer,
+    answer: QueuedResponse,
     measured: Measured,
 }
 
@@ -123,8 +123,8 @@ pub struct Connection {
     last_read: u64,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
     stopping: bool,
-    turn: Turn,
-    successions: Arc<Successions>,
+    write_budget: WriteBudget,
+    fences: Arc<Fences>,
     watch: Option<Box<NodeWatch>>,
 }
 
@@ -159,8 +159,8 @@ impl Connection {
             last_read: 0,
             stop: Box::pin(shared.stop.clone().cancelled_owned()),
             stopping: false,
-            turn: Turn::default(),
-            successions: shared.successions.clone(),
+            write_budget: WriteBudget::default(),
+            fences: shared.fences.clone(),
             watch: None,
         }
     }
@@ -242,9 +242,9 @@ impl Connection {
     }
 
     fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
-        self.turn.begin();
+        self.write_budget.begin();
         let polled = self.poll(cx);
-        self.turn.end();
+        self.write_budget.end();
         polled
     }
 
@@ -288,7 +288,7 @@ impl Connection {
                 }
                 return self.poll_pace();
             }
-            if self.turn.poll(cx).is_pending() {
+            if self.write_budget.poll(cx).is_pending() {
                 self.input.pause();
                 return Poll::Pending;
             }
@@ -301,7 +301,7 @@ impl Connection {
                 Ok(0) => self.peer_done = true,
                 Ok(bytes) => {
                     self.session.traffic().add_received(bytes);
-                    self.turn.used(bytes);
+                    self.write_budget.used(bytes);
                     self.last_active = Instant::now();
                     self.last_read = self.stopwatch.at(self.last_active);
                     if let Some(watch) = &mut self.watch
@@ -328,7 +328,7 @@ impl Connection {
     /// For the connection of another node: waits until its predecessor has ended, and queues keep-alives.
     fn poll_watch(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Closed>> {
         if self.watch.is_none() {
-            self.watch = NodeWatch::of(&self.session, &self.successions);
+            self.watch = NodeWatch::of(&self.session, &self.fences);
         }
         let Some(watch) = &mut self.watch else {
             return Poll::Ready(Ok(()));
@@ -347,11 +347,11 @@ impl Connection {
     fn collect_answers(&mut self, cx: &mut Context<'_>) -> Result<(), Closed> {
         while let Some(front) = self.answers.front_mut() {
             let outbox = match &mut front.answer {
-                Answer::Ready(outbox) => {
+                QueuedResponse::Ready(outbox) => {
                     self.held_up -= outbox.len();
                     std::mem::take(outbox)
                 }
-                Answer::Waiting { future, .. } => match future.as_mut().poll(cx) {
+                QueuedResponse::Waiting { future, .. } => match future.as_mut().poll(cx) {
                     Poll::Ready(answer) => {
                         let (outbox, Answered { error_code, mute }) =
                             answer.map_err(Closed::Refused)?;
@@ -375,7 +375,7 @@ impl Connection {
 
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.outbox.is_empty() {
-            ready!(self.turn.poll(cx));
+            ready!(self.write_budget.poll(cx));
             let mut parts = [IoSlice::new(&[]); WRITE_PARTS];
             let filled = self.outbox.fill(&mut parts);
             let parts = &parts[..filled];
@@ -389,11 +389,11 @@ impl Connection {
             if parts.iter().any(|part| disk::is_lost(part)) {
                 return Poll::Ready(Err(unreadable()));
             }
-            let limit = self.turn.write_limit(self.outbox.len());
+            let limit = self.write_budget.write_limit(self.outbox.len());
             match ready!(self.stream.poll_write(cx, parts, limit)) {
                 Ok(written) => {
                     self.session.traffic().add_sent(written);
-                    self.turn.used(written);
+                    self.write_budget.used(written);
                     self.outbox.written(written);
                     self.last_active = Instant::now();
                 }
@@ -471,7 +471,7 @@ impl Connection {
         let alone = self
             .answers
             .back()
-            .is_some_and(|q| matches!(q.answer, Answer::Waiting { alone: true, .. }));
+            .is_some_and(|q| matches!(q.answer, QueuedResponse::Waiting { alone: true, .. }));
         alone
             || self.muted_until.is_some()
             || self.answers.len() >= MAX_IN_FLIGHT
@@ -542,7 +542,7 @@ impl Connection {
                         Some(aside) => {
                             self.held_up += aside.len();
                             self.answers.push_back(Queued {
-                                answer: Answer::Ready(aside),
+                                answer: QueuedResponse::Ready(aside),
                                 measured,
                             });
                         }
@@ -550,7 +550,7 @@ impl Connection {
                 }
                 Handled::Waiting { future, alone } => {
                     self.answers.push_back(Queued {
-                        answer: Answer::Waiting { future, alone },
+                        answer: QueuedResponse::Waiting { future, alone },
                         measured,
                     });
                 }

@@ -4,7 +4,7 @@
 //! - a client's frame larger than [`UNCOUNTED`] gets its buffer only after all its memory is reserved. A new
 //!   connection must first send that many bytes of it, so that four bytes never take 100 MiB;
 //! - a buffer that stays larger than [`UNCOUNTED`] after its frame has memory reserved, too;
-//! - a frame arrives with [`LEAST_RATE`] on average over any [`PATIENCE`], or the connection is closed;
+//! - a frame arrives with [`LEAST_RATE`] on average over any [`RATE_WINDOW`], or the connection is closed;
 //! - while others wait for its memory, it must arrive fast enough to be complete within [`LONGEST_TRANSFER`].
 
 use std::io;
@@ -34,7 +34,7 @@ const KEEP_BUFFER: Duration = Duration::from_secs(1);
 /// Lowest average rate of an incomplete frame, in bytes per second.
 const LEAST_RATE: u128 = 1024;
 /// The time over which that rate is measured.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const RATE_WINDOW: Duration = Duration::from_secs(30);
 /// Twice the time after which producers give a request up by default.
 const LONGEST_TRANSFER: Duration = Duration::from_secs(60);
 /// The time over which the pace of a frame with reserved memory is measured.
@@ -71,7 +71,7 @@ pub struct Input {
     /// Size of the largest complete frame of this connection.
     largest_frame: usize,
     /// How long to wait for a stalled frame.
-    patience: Duration,
+    rate_window: Duration,
     /// When the current measurement began, and how much had arrived then.
     waiting: Option<(Instant, usize)>,
     /// The same for the pace of a frame that holds memory. Here, the time counts while the broker does not read.
@@ -90,7 +90,7 @@ impl Input {
             queued: None,
             kept: None,
             largest_frame: 0,
-            patience: PATIENCE.min(idle_after),
+            rate_window: RATE_WINDOW.min(idle_after),
             waiting: None,
             holding: None,
         }
@@ -314,7 +314,7 @@ impl Input {
 
     /// When to call [`Self::stalled`]; `None` while no frame is incomplete.
     pub fn stalls_at(&self) -> Option<Instant> {
-        self.waiting.map(|(since, _)| since + self.patience)
+        self.waiting.map(|(since, _)| since + self.rate_window)
     }
 
     /// Whether to give up the incomplete frame. If it arrived fast enough, a new measurement
@@ -322,7 +322,7 @@ impl Input {
     pub fn stalled(&mut self, now: Instant) -> Option<Stalled> {
         let (since, present) = self
             .waiting
-            .filter(|(since, _)| now >= *since + self.patience)?;
+            .filter(|(since, _)| now >= *since + self.rate_window)?;
         let (brought, span) = (self.buffer.len() - present, now - since);
         if (brought as u128) * 1000 < LEAST_RATE * span.as_millis() {
             return Some(Stalled::Peer {
@@ -361,7 +361,7 @@ mod tests {
             bytes: 30 << 20,
             is_proven: true,
         };
-        let mut input = Input::new(memory.clone(), PATIENCE);
+        let mut input = Input::new(memory.clone(), RATE_WINDOW);
         (input.partial, input.reserved) = (claim.bytes, memory.try_reserve(claim));
         let began = Instant::now();
         let mut after = |intervals: u32, brought: usize| {
@@ -383,7 +383,7 @@ mod tests {
     fn kept_buffers_fit_into_the_memory_and_small_requests_do_not_keep_them() {
         let memory = RequestMemory::new(4 << 20);
         let mut inputs: Vec<_> = (0..40)
-            .map(|_| Input::new(memory.clone(), PATIENCE))
+            .map(|_| Input::new(memory.clone(), RATE_WINDOW))
             .collect();
         inputs.iter_mut().for_each(|it| receive(it, 1 << 20));
         assert_eq!(large_buffers(&mut inputs), 3);

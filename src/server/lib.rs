@@ -3,20 +3,20 @@
 
 mod closed;
 pub mod connection;
-pub mod handover;
+mod fencing;
 mod input;
 mod inside;
+mod limit_check;
 pub mod limits;
 pub mod listener;
-pub mod lobby;
 mod measured;
 mod node_watch;
-mod passage;
+pub mod overflow_queue;
+mod peer_detection;
+pub mod protocol_detection;
 mod request_age;
-mod screening;
 mod sending;
 pub mod shared;
 mod stream;
-mod succession;
 pub mod tls;
-mod turn;
+mod write_budget;

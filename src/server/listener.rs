@@ -1,7 +1,7 @@
 //! A listener: accepts connections at its addresses within the limits, and spawns a task for each.
 //!
 //! At a limit, a listener for clients stops accepting. The one that other nodes use continues, and
-//! looks for them among the connections that exceed the limit ([`screening`](crate::screening)).
+//! looks for them among the connections that exceed the limit ([`peer_detection`](crate::peer_detection)).
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,11 +16,11 @@ use tracing::{debug, info, warn};
 
 use crate::closed::Closed;
 use crate::connection::Connection;
-use crate::handover::{HttpConnection, ServeHttp};
+use crate::limit_check::{LimitCheck, check_limits};
 use crate::limits::{Admission, Bounds, ConnectionLimits};
-use crate::lobby::Entry;
-use crate::passage::{Passage, pass};
-use crate::screening::{Screened, screen};
+use crate::overflow_queue::Entry;
+use crate::peer_detection::{Detected, detect_peer};
+use crate::protocol_detection::{HttpConnection, ServeHttp};
 use crate::shared::Shared;
 use crate::stream::Stream;
 use crate::tls;
@@ -210,11 +210,11 @@ impl Listener {
     ) {
         let has_peers = !shared.broker.peers.is_alone();
         shared.limits.set_has_peers(has_peers);
-        let passing = pass(shared.limits.clone(), shared.broker.clone(), peer);
+        let pending_check = check_limits(shared.limits.clone(), shared.broker.clone(), peer);
         let entry = match has_peers && self.name == shared.node_listener && self.only.is_none() {
-            true => shared.lobby.enter(passing).await,
-            false => match passing.await {
-                Passage::Admitted(admission) => Entry::Admitted(admission),
+            true => shared.overflow_queue.enter(pending_check).await,
+            false => match pending_check.await {
+                LimitCheck::Admitted(admission) => Entry::Admitted(admission),
                 rejected => {
                     metrics.closed(Ended::TooMany);
                     if let Ok(local) = stream.local_addr() {
@@ -366,16 +366,16 @@ async fn arrive(
     session: &Arc<Session>,
 ) -> Result<(Stream, BytesMut, Option<Admission>), Closed> {
     let open = |socket| open(tls, socket, session);
-    let screened = match entry {
-        Entry::Admitted(admission) => Screened::Silent(socket, admission),
-        Entry::Waiting(waiting) => screen(socket, open, session, waiting).await?,
+    let detected = match entry {
+        Entry::Admitted(admission) => Detected::Silent(socket, admission),
+        Entry::Waiting(waiting) => detect_peer(socket, open, session, waiting).await?,
     };
-    Ok(match screened {
-        Screened::Silent(socket, admission) => {
+    Ok(match detected {
+        Detected::Silent(socket, admission) => {
             (open(socket).await?, BytesMut::new(), Some(admission))
         }
-        Screened::Client(stream, received, admission) => (stream, received, Some(admission)),
-        Screened::Node(stream, received) => (stream, received, None),
+        Detected::Client(stream, received, admission) => (stream, received, Some(admission)),
+        Detected::Node(stream, received) => (stream, received, None),
     })
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::closed::Closed;
+use crate::fencing::{Fence, Fences};
 use crate::request_age::RequestAge;
-use crate::succession::{Succession, Successions};
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::time::Clock;
 use klamm_broker::api::session::Session;
@@ -22,26 +22,26 @@ pub(super) struct NodeWatch {
     age: RequestAge,
     is_paused: bool,
     /// `None` if the node may have several connections of this kind.
-    succession: Option<Succession>,
+    fence: Option<Fence>,
     keep_alive: Pin<Box<Sleep>>,
     is_timer_set: bool,
 }
 
 impl NodeWatch {
     /// `None` unless a node has asked for this in its handshake.
-    pub fn of(session: &Session, successions: &Successions) -> Option<Box<Self>> {
+    pub fn of(session: &Session, fences: &Fences) -> Option<Box<Self>> {
         let node = session.node()?;
         let silence_limit = node.silence_limit?;
         let is_ordered =
             node.connection_number > 0 && node.purpose.is_ordered() && !has_bug(Bug::LateMarker);
-        let enter = || successions.enter(node.process_id, node.purpose, node.connection_number);
+        let enter = || fences.enter(node.process_id, node.purpose, node.connection_number);
         let clock = session.broker.clock.clone();
         Some(Box::new(Self {
             age: RequestAge::new(clock.mono()),
             clock,
             silence_limit,
             is_paused: false,
-            succession: is_ordered.then(enter),
+            fence: is_ordered.then(enter),
             keep_alive: Box::pin(sleep(Duration::ZERO)),
             is_timer_set: false,
         }))
@@ -54,8 +54,8 @@ impl NodeWatch {
 
     /// Ready when the connection may handle requests.
     pub fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Closed>> {
-        if let Some(succession) = &mut self.succession
-            && !ready!(succession.poll_is_newest(cx))
+        if let Some(fence) = &mut self.fence
+            && !ready!(fence.poll_is_newest(cx))
         {
             return Poll::Ready(Err(Closed::Replaced));
         }

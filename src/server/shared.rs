@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::fencing::Fences;
 use crate::limits::ConnectionLimits;
-use crate::lobby::Lobby;
-use crate::succession::Successions;
+use crate::overflow_queue::OverflowQueue;
 use klamm_broker::Broker;
 
 #[derive(Clone)]
@@ -17,12 +17,12 @@ pub struct Shared {
     pub limits: Arc<ConnectionLimits>,
     /// The name of the listener that other nodes use.
     pub node_listener: Arc<str>,
-    pub lobby: Arc<Lobby>,
+    pub overflow_queue: Arc<OverflowQueue>,
     /// `socket.request.max.bytes`.
     pub frame_limit: usize,
     /// `connections.max.idle.ms`.
     pub idle_after: Duration,
     pub connections: TaskTracker,
-    pub successions: Arc<Successions>,
+    pub fences: Arc<Fences>,
     pub stop: CancellationToken,
 }

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tokio_util::io::poll_read_buf;
 
-use crate::handover::Io;
+use crate::protocol_detection::Io;
 use klamm_base::disk;
 
 /// Maximum bytes that are encrypted before they are written to the socket.

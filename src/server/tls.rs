@@ -11,7 +11,7 @@ use tokio_rustls::server::TlsStream;
 use tracing::{info, warn};
 
 use crate::closed::Closed;
-use crate::handover::begins_http;
+use crate::protocol_detection::begins_http;
 use crate::stream::ENCRYPTED_AT_ONCE;
 use klamm_base::metrics::ListenerMetrics;
 use klamm_base::tasks::{blocking, catching};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::Tier;
 use crate::format::names::{is_of_topic, topic_folder};
-use crate::restore::{self, Wish};
+use crate::restore::{self, RestoreOptions};
 use crate::store::StoreError;
 use klamm_base::ids::TopicId;
 use klamm_protocol::backup::{Outcome, PartitionProblem};
@@ -59,7 +59,7 @@ impl Tier {
                 });
             }
         }
-        let plan = restore::plan(objects.clone(), Wish::default(), Arc::new(drop)).await;
+        let plan = restore::plan(objects.clone(), RestoreOptions::default(), Arc::new(drop)).await;
         let problems = plan.map_err(failed)?.deleted_records(objects).await;
         outcome.problems.extend(problems.map_err(failed)?);
         let image = Arc::clone(&self.broker.metadata.image());

@@ -32,7 +32,7 @@ const ROUND: Duration = Duration::from_millis(500);
 /// The metadata changes whenever a replica begins to lack records, but may reach its leader later.
 const IDLE_ROUND: Duration = Duration::from_secs(60);
 /// How often a window waits for a round before it is given up, for the store or for markers.
-const PATIENCE: u32 = 6;
+const MAX_ROUNDS: u32 = 6;
 const FAILING: &str = "bucket-download-fails";
 
 #[derive(Debug, thiserror::Error)]
@@ -222,7 +222,7 @@ impl Tier {
                 }
                 Ok(Downloaded::NoneBefore(offset)) => window.skip_to(offset),
                 Ok(Downloaded::NotYet) => drop(timeout(RECHECK, signal.raised()).await),
-                Err(_) if failed_reads < PATIENCE => {
+                Err(_) if failed_reads < MAX_ROUNDS => {
                     failed_reads += 1;
                     sleep(ROUND).await;
                 }
@@ -261,7 +261,7 @@ impl Tier {
             let Some((unfinished, offset)) = blocking(finishing).await? else {
                 return Ok(());
             };
-            if attempts == PATIENCE {
+            if attempts == MAX_ROUNDS {
                 return Err(WindowError::Unmarked(offset));
             }
             window = unfinished;

@@ -11,6 +11,7 @@ pub mod forward;
 pub mod media;
 mod node;
 mod parsing_cost;
+mod permits;
 mod pool;
 pub mod quota;
 mod request;
@@ -20,7 +21,6 @@ mod response_memory;
 mod rights;
 mod routes;
 mod threads;
-mod turns;
 
 pub use hyper::{Method, StatusCode, header};
 
@@ -28,6 +28,7 @@ pub use caller::{Caller, Credentials, Login};
 pub use error::Error;
 pub use node::part_of_memory;
 pub use node::{LentClient, Node};
+pub use permits::UserPermits;
 pub use pool::{Exceeded, Pool, Share};
 pub use request::{Request, parse_json};
 pub use request_body::RequestBody;
@@ -36,4 +37,3 @@ pub use response_memory::ResponseMemory;
 pub use rights::{CLUSTER, On};
 pub use routes::{Class, Found, Route, Routes, Section};
 pub use threads::{Threads, compute};
-pub use turns::Turns;

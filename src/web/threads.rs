@@ -5,8 +5,8 @@ use std::sync::{Arc, LazyLock};
 use tokio::sync::Semaphore;
 
 use crate::error::Error;
+use crate::permits::UserPermits;
 use crate::quota;
-use crate::turns::Turns;
 use klamm_base::tasks::{blocking, catching};
 
 /// For work without a limit of its own. Requests must leave threads for the disks.
@@ -17,14 +17,14 @@ static SHARED: LazyLock<Threads> = LazyLock::new(|| Threads::new(32));
 #[derive(Clone)]
 pub struct Threads {
     free: Arc<Semaphore>,
-    turns: Arc<Turns>,
+    permits: Arc<UserPermits>,
 }
 
 impl Threads {
     pub fn new(count: usize) -> Self {
         Self {
             free: Arc::new(Semaphore::new(count)),
-            turns: Arc::new(Turns::new(count)),
+            permits: Arc::new(UserPermits::new(count)),
         }
     }
 
@@ -33,15 +33,15 @@ impl Threads {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let (session, mut turn) = (quota::charged_session(), None);
+        let (session, mut permit) = (quota::charged_session(), None);
         if let Some(session) = &session {
-            turn = Some(self.turns.take(session).await);
+            permit = Some(self.permits.take(session).await);
             quota::wait_for_request_time(session).await;
         }
         let thread = self.free.clone().acquire_owned().await;
         let running = catching(blocking(move || {
             // The work continues if the caller disconnects.
-            let _permits = (turn, thread);
+            let _permits = (permit, thread);
             match session {
                 Some(session) => quota::timed(&session, work),
                 None => work(),

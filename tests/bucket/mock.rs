@@ -38,7 +38,7 @@ impl Request {
 /// What happens in place of the usual answer.
 pub enum Fault {
     /// The status, further headers, and the body.
-    Answer(u16, String, String),
+    ResponseFuture(u16, String, String),
     /// The connection ends after half of the body.
     Cut,
 }
@@ -162,7 +162,7 @@ fn serve(stream: impl Read + Write, (state, released): &(Mutex<State>, Condvar))
         let fault = state.rule.as_mut().and_then(|rule| rule(&request));
         let is_cut = matches!(fault, Some(Fault::Cut));
         let (status, more, body) = match fault {
-            Some(Fault::Answer(status, more, body)) => (status, more, body.into_bytes()),
+            Some(Fault::ResponseFuture(status, more, body)) => (status, more, body.into_bytes()),
             _ => state.answer(request),
         };
         let latency = state.latency;

@@ -1,4 +1,4 @@
-//! The backup and tiered storage, judged by docs/backup.md. `tests/simulation/mishaps/` adds failures.
+//! The backup and tiered storage, judged by docs/backup.md. `tests/simulation/faults/` adds failures.
 //!
 //! Numbers in comments are those of reported failures, in Kafka's issues or Redpanda's (RP).
 

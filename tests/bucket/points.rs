@@ -13,7 +13,7 @@ use super::*;
 use crate::support::cluster::Cluster;
 use crate::transactions::by_hand::{Speaks, Txn, patiently};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time of a new restore point.
 pub(super) fn backup_now(at: &Terminal) -> i64 {
@@ -139,12 +139,12 @@ fn an_offline_partition_holds_back_only_its_own_transactions() {
             .set("bootstrap.servers", &first)
             .set("transactional.id", "id");
         let producer: BaseProducer = config.create().unwrap();
-        producer.init_transactions(PATIENCE).unwrap();
+        producer.init_transactions(TIMEOUT).unwrap();
         producer.begin_transaction().unwrap();
         producer
             .send(BaseRecord::<(), str>::to(topic).payload(value))
             .unwrap();
-        producer.commit_transaction(PATIENCE).unwrap();
+        producer.commit_transaction(TIMEOUT).unwrap();
     };
     commit("0", "t");
     commit("0", "lonely");
@@ -254,12 +254,12 @@ fn a_key_that_was_deleted_after_the_restore_point_does_not_return_beside_later_r
         .set("transactional.id", "late")
         .create()
         .unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     producer
         .send(BaseRecord::to("table").key("other").payload("undone"))
         .unwrap();
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(TIMEOUT).unwrap();
     eventually("the removal of the tombstone", || {
         (!site
             .at

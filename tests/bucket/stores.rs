@@ -15,7 +15,7 @@ use super::*;
 const NO_BACKUP: &str = "there is no backup at this URL";
 
 fn answer(status: u16, body: &str) -> Fault {
-    Fault::Answer(status, String::new(), body.into())
+    Fault::ResponseFuture(status, String::new(), body.into())
 }
 
 fn refusal(status: u16, code: &str) -> Fault {
@@ -246,7 +246,7 @@ fn redirects_and_wrong_addresses_are_explained() {
             "virtual.hosted.style",
         ),
     ] {
-        mock.set_rule(move |_| Some(Fault::Answer(status, more.clone(), body.into())));
+        mock.set_rule(move |_| Some(Fault::ResponseFuture(status, more.clone(), body.into())));
         at.fails(
             1,
             &format!("{} --dry-run", recover(&mock.settings())),

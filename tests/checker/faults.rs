@@ -10,7 +10,7 @@ use super::history::{Key, Outcome, Step, Value};
 use super::proxy::{Fault, Proxy};
 use super::workload::consumers::{assign, poll};
 use super::workload::transactions::{Transactional, transactional_producer};
-use super::workload::{Crowd, PATIENCE, Run, TOPIC};
+use super::workload::{Crowd, Run, TIMEOUT, TOPIC};
 use crate::support::process::Launch;
 
 const NOBODY: Crowd = Crowd {
@@ -83,8 +83,8 @@ fn aborted_reads() {
 fn abort_a_stored_record(run: &Run) {
     let invoked = run.recorder.now();
     let (producer, sent) = begin_with_a_record(run, 10, 0);
-    producer.flush(PATIENCE).unwrap();
-    producer.abort_transaction(PATIENCE).unwrap();
+    producer.flush(TIMEOUT).unwrap();
+    producer.abort_transaction(TIMEOUT).unwrap();
     run.recorder
         .record(10, true, invoked, Outcome::Fail, vec![sent]);
 }
@@ -148,7 +148,7 @@ fn read_from_each_other(run: &Run) {
         Step::Poll(records)
     });
     for ((process, producer, sent), polled) in open.into_iter().zip(polled) {
-        producer.commit_transaction(PATIENCE).unwrap();
+        producer.commit_transaction(TIMEOUT).unwrap();
         run.recorder
             .record(process, true, invoked, Outcome::Ok, vec![sent, polled]);
     }

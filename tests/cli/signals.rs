@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::support::process::{BrokerProcess, Launch};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn send(pid: u32, signal: Signal) {
     let pid = Pid::from_raw(pid.try_into().expect("a process id")).expect("not 0");
@@ -57,7 +57,7 @@ fn second_signal_closes_busy_connections() {
     broker.wait_until_it_says("stopping");
     let started = Instant::now();
     while broker.is_running() && !broker.said().contains("received a second signal") {
-        assert!(started.elapsed() < PATIENCE, "{}", broker.said());
+        assert!(started.elapsed() < TIMEOUT, "{}", broker.said());
         std::thread::sleep(Duration::from_millis(100));
         send(broker.pid(), Signal::INT);
     }
@@ -95,7 +95,7 @@ fn serve(shell: &str, data: &TempDir, stderr: Stdio) -> (Child, SocketAddr) {
 fn ends_well(mut broker: Child) {
     let started = Instant::now();
     while broker.try_wait().expect("it can be waited for").is_none() {
-        if started.elapsed() > PATIENCE {
+        if started.elapsed() > TIMEOUT {
             broker.kill().expect("it can be killed");
             panic!("the broker does not stop");
         }

@@ -25,7 +25,7 @@ use klamm_base::ErrorCode;
 const TOPIC: &str = "orders";
 const SELECTOR: &str =
     "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const SERVED: &str = "kafka_server_brokertopicmetrics_bytesout_total{topic=\"orders\"}";
 
 /// Three nodes with metrics. Node `n` has the id `n + 1` and is in `rack-n`.
@@ -100,15 +100,15 @@ fn librdkafka_reads_committed_records_from_its_rack_and_survives_that_follower()
     let mut racks = Racks::start(SELECTOR);
     (racks.cluster).runs("topic create orders --replica-assignment 1:2:3");
     let producer: BaseProducer = racks.client(&[("transactional.id", "t")]).create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
     let write = |value: &str, commits: bool| {
         producer.begin_transaction().unwrap();
         let record = BaseRecord::<str, str>::to(TOPIC).payload(value);
         producer.send(record).map_err(|(error, _)| error).unwrap();
-        producer.flush(PATIENCE).unwrap();
+        producer.flush(TIMEOUT).unwrap();
         match commits {
-            true => producer.commit_transaction(PATIENCE).unwrap(),
-            false => producer.abort_transaction(PATIENCE).unwrap(),
+            true => producer.commit_transaction(TIMEOUT).unwrap(),
+            false => producer.abort_transaction(TIMEOUT).unwrap(),
         }
     };
     write("aborted", false);

@@ -375,8 +375,8 @@ fn client_waits_at_the_limit_of_a_member_whatever_it_claims_to_be() {
     waiting.set_nonblocking(true).unwrap();
     assert!(waiting.read(&mut [0]).is_err(), "it is above the limit");
     waiting.set_nonblocking(false).unwrap();
-    let patience = Some(Duration::from_secs(30));
-    waiting.set_read_timeout(patience).unwrap();
+    let time_limit = Some(Duration::from_secs(30));
+    waiting.set_read_timeout(time_limit).unwrap();
     drop(crowd);
     waiting.read_exact(&mut [0; 8]).unwrap();
 }

@@ -54,7 +54,7 @@ fn patient_quorum_keeps_a_paused_controller_and_replaces_a_killed_one() {
     };
     let before = epoch(&cluster);
     cluster.nodes[0].pause();
-    // After half of the session, which is longer than the default patience of the quorum.
+    // After half of the session, which is longer than the default timeout of the quorum.
     cluster.nodes[1].wait_until_it_says("cannot send heartbeats");
     cluster.nodes[0].resume();
     cluster.create_topic(1, "before", 1, 1);

@@ -16,7 +16,7 @@ use crate::support::skip::repetitions;
 
 const RECORDS_PER_SECOND: u32 = 1000;
 /// Longest time until a record is acknowledged or has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An acknowledged record.
 struct Acknowledged {
@@ -84,7 +84,7 @@ impl Load {
             .set("bootstrap.servers", cluster.bootstrap())
             .set(key, value)
             .set("linger.ms", "1")
-            .set("message.timeout.ms", PATIENCE.as_millis().to_string())
+            .set("message.timeout.ms", TIMEOUT.as_millis().to_string())
             // A paused broker keeps its connections.
             .set("socket.timeout.ms", "5000")
             .set("request.timeout.ms", "5000")
@@ -113,7 +113,7 @@ impl Load {
                     std::thread::sleep(Duration::from_secs(1) / bursts_per_second);
                 }
                 producer
-                    .flush(2 * PATIENCE)
+                    .flush(2 * TIMEOUT)
                     .expect("every record has a result");
                 number
             }
@@ -149,7 +149,7 @@ impl Load {
                 .filter(&counts)
                 .count()
         };
-        let (wanted, deadline) = (count() + more, Instant::now() + 2 * PATIENCE);
+        let (wanted, deadline) = (count() + more, Instant::now() + 2 * TIMEOUT);
         while count() < wanted {
             assert!(
                 Instant::now() < deadline,

@@ -16,7 +16,7 @@ use crate::transactions::by_hand::read_settled;
 
 const TOPIC: &str = "orders";
 /// librdkafka may return to an isolated node several times before it tries another one.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The links between a node and the two others, in both directions.
 fn links_of(node: usize) -> [(usize, usize); 4] {
@@ -113,9 +113,9 @@ fn transactions_continue_while_their_leader_or_their_coordinator_is_isolated() {
     let start = |node: usize| {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", cluster.nodes[node].bootstrap());
-        config.set("transaction.timeout.ms", PATIENCE.as_millis().to_string());
+        config.set("transaction.timeout.ms", TIMEOUT.as_millis().to_string());
         let producer: BaseProducer = config.set("transactional.id", "t").create().unwrap();
-        producer.init_transactions(PATIENCE).unwrap();
+        producer.init_transactions(TIMEOUT).unwrap();
         producer
     };
     drop(start(0));
@@ -134,7 +134,7 @@ fn transactions_continue_while_their_leader_or_their_coordinator_is_isolated() {
             let record = BaseRecord::<(), str>::to(TOPIC).payload(&value);
             producer.begin_transaction().unwrap();
             assert!(producer.send(record.partition(partition as i32)).is_ok());
-            producer.commit_transaction(PATIENCE).expect(&value);
+            producer.commit_transaction(TIMEOUT).expect(&value);
             values[partition].push(value);
         };
         transact("before");

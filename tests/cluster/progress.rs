@@ -30,7 +30,7 @@ fn send(cluster: &Cluster, topic: &str, count: usize, bytes: usize) -> BaseProdu
 }
 
 #[test]
-fn leader_that_cannot_roll_hands_over_and_the_status_names_its_single_replica() {
+fn leader_that_cannot_roll_transfers_leadership_and_the_status_names_its_single_replica() {
     let cluster = Cluster::start(3, &[]);
     let next_segment = |topic| {
         cluster.nodes[0]
@@ -56,7 +56,7 @@ fn leader_that_cannot_roll_hands_over_and_the_status_names_its_single_replica() 
 }
 
 #[test]
-fn leader_whose_large_packets_are_lost_hands_over_until_they_pass_again() {
+fn leader_whose_large_packets_are_lost_transfers_leadership_until_they_pass_again() {
     let Some(network) = Network::enter(3) else {
         return;
     };

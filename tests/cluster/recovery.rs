@@ -1,4 +1,4 @@
-//! Causes the mishaps of docs/recovery.md, and runs the commands of each section.
+//! Causes the faults of docs/recovery.md, and runs the commands of each section.
 
 use std::fs;
 use std::os::unix::fs::{FileExt, symlink};

@@ -99,12 +99,12 @@ fn others_work_until_the_port_opens(nodes: usize, distance: usize, rule: &str) {
 }
 
 #[test]
-fn controller_whose_port_drops_all_packets_hands_over_and_returns() {
+fn controller_whose_port_drops_all_packets_transfers_leadership_and_returns() {
     others_work_until_the_port_opens(3, 0, "drop");
 }
 
 #[test]
-fn leader_whose_port_rejects_new_connections_hands_over_and_returns() {
+fn leader_whose_port_rejects_new_connections_transfers_leadership_and_returns() {
     others_work_until_the_port_opens(3, 1, &format!("{NEW} reject with tcp reset"));
 }
 

@@ -15,7 +15,7 @@ pub struct Http {
 }
 
 #[derive(Debug, Default)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     /// With names in lower case.
     pub headers: Vec<(String, String)>,
@@ -45,23 +45,23 @@ impl Http {
         self.with("authorization", &format!("Basic {encoded}"))
     }
 
-    pub fn get(&self, path: &str) -> Answer {
+    pub fn get(&self, path: &str) -> HttpResponse {
         self.call("GET", path, "")
     }
 
-    pub fn post(&self, path: &str, body: impl ToString) -> Answer {
+    pub fn post(&self, path: &str, body: impl ToString) -> HttpResponse {
         self.call("POST", path, body)
     }
 
-    pub fn put(&self, path: &str, body: impl ToString) -> Answer {
+    pub fn put(&self, path: &str, body: impl ToString) -> HttpResponse {
         self.call("PUT", path, body)
     }
 
-    pub fn delete(&self, path: &str) -> Answer {
+    pub fn delete(&self, path: &str) -> HttpResponse {
         self.call("DELETE", path, "")
     }
 
-    pub fn call(&self, method: &str, path: &str, body: impl ToString) -> Answer {
+    pub fn call(&self, method: &str, path: &str, body: impl ToString) -> HttpResponse {
         let answer = self.try_call(method, path, body);
         answer.unwrap_or_else(|error| panic!("{method} {path}: {error}"))
     }
@@ -71,20 +71,20 @@ impl Http {
         method: &str,
         path: &str,
         body: impl ToString,
-    ) -> std::io::Result<Answer> {
+    ) -> std::io::Result<HttpResponse> {
         // First, because the node closes a connection that stays silent before its login.
         let request = self.request(method, path, body);
         let mut socket = self.connect()?;
         socket.get_mut().write_all(request.as_bytes())?;
-        Answer::read(&mut socket)
+        HttpResponse::read(&mut socket)
     }
 
     /// Announces a body, and does not send it.
-    pub fn call_without_body(&self, method: &str, path: &str, length: usize) -> Answer {
+    pub fn call_without_body(&self, method: &str, path: &str, length: usize) -> HttpResponse {
         let with_length = self.with("content-length", &length.to_string());
         let (mut socket, head) = (self.connect().unwrap(), with_length.head(method, path));
         socket.get_mut().write_all(head.as_bytes()).unwrap();
-        Answer::read(&mut socket).unwrap_or_else(|error| panic!("{method} {path}: {error}"))
+        HttpResponse::read(&mut socket).unwrap_or_else(|error| panic!("{method} {path}: {error}"))
     }
 
     pub fn connect(&self) -> std::io::Result<BufReader<TcpStream>> {
@@ -111,7 +111,7 @@ impl Http {
     }
 }
 
-impl Answer {
+impl HttpResponse {
     pub fn read(socket: &mut impl BufRead) -> std::io::Result<Self> {
         let mut answer = Self::read_head(socket)?;
         if answer.header("transfer-encoding") == "chunked" {

@@ -9,7 +9,7 @@ use klamm_base::metrics::http::Part;
 use klamm_protocol::front::{ActAsRequest, AppendAtRequest, ForwardHttpRequest};
 use serde_json::json;
 
-use super::client::{Answer, Http};
+use super::client::{Http, HttpResponse};
 use super::secured::{self, allow, user};
 use crate::support::TestNode;
 use crate::support::everyday::text;
@@ -52,7 +52,7 @@ fn requests_may_arrive_byte_by_byte_and_several_at_once() {
         .write_all(request.repeat(2).as_bytes())
         .unwrap();
     for _ in 0..3 {
-        assert_eq!(Answer::read(&mut socket).unwrap().ok(), json!([]));
+        assert_eq!(HttpResponse::read(&mut socket).unwrap().ok(), json!([]));
     }
 }
 
@@ -154,7 +154,7 @@ fn each_request_of_a_connection_has_its_own_user() {
     let mut call = |http: Http| {
         let request = http.request("GET", "/topics", "");
         socket.get_mut().write_all(request.as_bytes()).unwrap();
-        Answer::read(&mut socket).unwrap()
+        HttpResponse::read(&mut socket).unwrap()
     };
     for (name, seen) in [
         ("admin", json!(["t"])),
@@ -265,7 +265,7 @@ fn large_bodies_and_heads_are_refused_with_the_reason() {
     let send = |bytes: String| {
         let mut socket = http.connect().unwrap();
         socket.get_mut().write_all(bytes.as_bytes()).unwrap();
-        Answer::read(&mut socket).unwrap()
+        HttpResponse::read(&mut socket).unwrap()
     };
     send(
         http.with("content-length", "99999999999")
@@ -335,7 +335,7 @@ fn a_stop_closes_idle_connections_and_frees_the_broker() {
             .get_mut()
             .write_all(http.request("GET", path, "").as_bytes())
             .unwrap();
-        Answer::read(&mut socket).unwrap().ok();
+        HttpResponse::read(&mut socket).unwrap().ok();
     }
     let broker = std::sync::Arc::downgrade(node.node().broker());
     drop(node);

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{AlterClientQuotasRequest, CreateAclsRequest};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::metrics::http::Part;
 use klamm_server::limits::{Bounds, ConnectionLimits};
-use klamm_server::lobby::Lobby;
+use klamm_server::overflow_queue::OverflowQueue;
 use klamm_server::shared::Shared;
 use klamm_web::{Class, Node, Routes};
 
@@ -98,11 +98,11 @@ fn web_node(node: &TestNode) -> Arc<Node> {
         broker,
         limits: ConnectionLimits::new(bounds, 100),
         node_listener: node.node().listening()[0].0.as_str().into(),
-        lobby: Lobby::new(1),
+        overflow_queue: OverflowQueue::new(1),
         frame_limit: 1 << 20,
         idle_after: crate::support::node::DEADLINE,
         connections: Default::default(),
-        successions: Default::default(),
+        fences: Default::default(),
         stop: Default::default(),
     })
 }

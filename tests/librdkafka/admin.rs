@@ -14,7 +14,7 @@ use crate::librdkafka::client::*;
 
 /// Number of partitions of a topic; `None` if it does not exist.
 fn partitions(admin: &Admin, topic: &str) -> usize {
-    let metadata = admin.client.inner().fetch_metadata(None, PATIENCE).unwrap();
+    let metadata = admin.client.inner().fetch_metadata(None, TIMEOUT).unwrap();
     metadata
         .topics()
         .iter()
@@ -213,7 +213,7 @@ fn empty_groups_can_be_deleted() {
         ],
     );
     member.subscribe(&["read"]).unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let message = loop {
         assert!(Instant::now() < deadline, "the member reads nothing");
         if let Some(message) = member.poll(Duration::from_millis(100)) {
@@ -223,7 +223,7 @@ fn empty_groups_can_be_deleted() {
     member.commit_message(&message, CommitMode::Sync).unwrap();
     drop(message);
 
-    let groups = member.fetch_group_list(Some("readers"), PATIENCE).unwrap();
+    let groups = member.fetch_group_list(Some("readers"), TIMEOUT).unwrap();
     let told = &groups.groups()[0];
     assert_eq!(
         (
@@ -254,7 +254,7 @@ fn empty_groups_can_be_deleted() {
     let other = consumer(&broker, &[("group.id", "readers")]);
     let mut asked = TopicPartitionList::new();
     asked.add_partition("read", 0);
-    let found = other.committed_offsets(asked, PATIENCE).unwrap();
+    let found = other.committed_offsets(asked, TIMEOUT).unwrap();
     assert_eq!(
         found.elements()[0].offset(),
         Offset::Invalid,

@@ -19,7 +19,7 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use crate::support::process::BrokerProcess;
 
 /// Limit for any operation, on a machine that runs other tests at the same time.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A broker without the initial rebalance delay.
 pub fn broker(settings: &[&str]) -> BrokerProcess {
@@ -144,7 +144,7 @@ impl Sender {
     /// Waits for the results of all records sent since the last call.
     pub fn answers(&self) -> Vec<Result<Record, KafkaError>> {
         self.producer
-            .flush(PATIENCE)
+            .flush(TIMEOUT)
             .expect("every record has a result in time");
         std::mem::take(&mut self.answers.0.lock().unwrap())
     }
@@ -180,7 +180,7 @@ pub fn send_numbers(
 }
 
 /// Every record of a topic up to the current end, sorted by partition and offset. Fails the test if
-/// they do not arrive within `PATIENCE`.
+/// they do not arrive within `TIMEOUT`.
 pub fn read_all(broker: &BrokerProcess, topic: &str, partitions: i32) -> Vec<Record> {
     let consumer = consumer(
         broker,
@@ -190,7 +190,7 @@ pub fn read_all(broker: &BrokerProcess, topic: &str, partitions: i32) -> Vec<Rec
     let mut ends = BTreeMap::new();
     for partition in 0..partitions {
         let (low, high) = consumer
-            .fetch_watermarks(topic, partition, PATIENCE)
+            .fetch_watermarks(topic, partition, TIMEOUT)
             .unwrap();
         if low < high {
             assignment
@@ -201,7 +201,7 @@ pub fn read_all(broker: &BrokerProcess, topic: &str, partitions: i32) -> Vec<Rec
     }
     consumer.assign(&assignment).unwrap();
     let mut records = Vec::new();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !ends.is_empty() {
         assert!(
             Instant::now() < deadline,
@@ -276,6 +276,6 @@ pub fn new_topic(name: &str, partitions: i32) -> NewTopic<'_> {
 
 pub fn options() -> AdminOptions {
     AdminOptions::new()
-        .operation_timeout(Some(PATIENCE))
-        .request_timeout(Some(PATIENCE))
+        .operation_timeout(Some(TIMEOUT))
+        .request_timeout(Some(TIMEOUT))
 }

@@ -141,7 +141,7 @@ impl<'a> Group<'a> {
 
     /// Reads reports until the condition holds.
     fn until(&mut self, what: &str, so: impl Fn(&Self) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !so(self) {
             let left = deadline.saturating_duration_since(Instant::now());
             match self.news.recv_timeout(left) {
@@ -177,7 +177,7 @@ fn committed(broker: &BrokerProcess, group: &str, topic: &str, partitions: i32) 
     let mut asked = TopicPartitionList::new();
     asked.add_partition_range(topic, 0, partitions - 1);
     let consumer = consumer(broker, &[("group.id", group)]);
-    let found = consumer.committed_offsets(asked, PATIENCE).unwrap();
+    let found = consumer.committed_offsets(asked, TIMEOUT).unwrap();
     found
         .elements()
         .iter()
@@ -301,7 +301,7 @@ fn committed_offsets_survive_a_stop_and_a_crash() {
         commit(&broker, offset);
         match crash {
             true => broker.kill(),
-            false => assert!(broker.stop() < PATIENCE),
+            false => assert!(broker.stop() < TIMEOUT),
         }
         broker.start_again();
         assert_eq!(
@@ -311,7 +311,7 @@ fn committed_offsets_survive_a_stop_and_a_crash() {
         let mut asked = TopicPartitionList::new();
         asked.add_partition("kept", 0);
         let found = consumer(&broker, &[("group.id", "keeper")])
-            .committed_offsets(asked, PATIENCE)
+            .committed_offsets(asked, TIMEOUT)
             .unwrap();
         assert_eq!(found.elements()[0].metadata(), format!("note {offset}"));
     }

@@ -89,7 +89,7 @@ fn acknowledged_offsets_hold_the_records() {
             );
         }
         assert_eq!(answered.len(), 1000);
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut there = Vec::new();
         while there.len() < 1000 {
             assert!(
@@ -153,7 +153,7 @@ fn once_and_in_order(end: fn(&mut crate::support::process::BrokerProcess)) {
     );
     let mut next = 0;
     for _ in 0..3 {
-        let (begin, deadline) = (sender.answered(), Instant::now() + PATIENCE);
+        let (begin, deadline) = (sender.answered(), Instant::now() + TIMEOUT);
         while sender.answered() < begin + 300 {
             assert!(Instant::now() < deadline, "the producer makes no progress");
             (next..next + 30).for_each(|n| sender.send("once", &Record::value(n % 3, n)));
@@ -240,7 +240,7 @@ fn offsets_for_times_are_the_same_after_a_restart() {
                 .add_partition_offset("times", 0, Offset::Offset(time))
                 .unwrap();
             consumer
-                .offsets_for_times(asked, PATIENCE)
+                .offsets_for_times(asked, TIMEOUT)
                 .unwrap()
                 .elements()[0]
                 .offset()

@@ -1,4 +1,4 @@
-//! Links between two klamm nodes, judged by docs/links.md. `tests/simulation/mishaps/` adds failures, and
+//! Links between two klamm nodes, judged by docs/links.md. `tests/simulation/faults/` adds failures, and
 //! `tests/frameworks/` has Kafka as the source.
 
 mod failover;

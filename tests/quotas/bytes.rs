@@ -8,7 +8,7 @@ use rdkafka::Offset;
 use rdkafka::consumer::Consumer;
 use rdkafka::topic_partition_list::TopicPartitionList;
 
-use crate::librdkafka::client::{Admin, PATIENCE, Record, Sender, consumer};
+use crate::librdkafka::client::{Admin, Record, Sender, TIMEOUT, consumer};
 use crate::quotas::{broker, quota};
 use crate::support::Client;
 use crate::support::everyday::{batch, fetch_request, produce_request};
@@ -41,11 +41,11 @@ fn fetch(broker: &BrokerProcess, client_id: &str) -> Duration {
     let mut fetched = 0;
     while fetched < RECORDS {
         assert!(
-            started.elapsed() < PATIENCE,
+            started.elapsed() < TIMEOUT,
             "{fetched} of {RECORDS} records arrived"
         );
         // Returns nothing after events that are no records.
-        if let Some(record) = consumer.poll(PATIENCE) {
+        if let Some(record) = consumer.poll(TIMEOUT) {
             assert_eq!(record.unwrap().payload_len(), RECORD_BYTES);
             fetched += 1;
         }

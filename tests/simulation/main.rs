@@ -2,6 +2,6 @@
 
 #![cfg(target_os = "linux")]
 
-mod mishaps;
+mod faults;
 mod simulator;
 mod stepwise;

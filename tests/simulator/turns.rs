@@ -12,7 +12,7 @@ use crate::kernel::threads::{Queue, ThreadId, WakeUp};
 
 /// Only the thread whose turn it is locks them.
 static KERNEL: OnceLock<Mutex<Kernel>> = OnceLock::new();
-static TURNS: Mutex<Vec<Arc<Turn>>> = Mutex::new(Vec::new());
+static TURNS: Mutex<Vec<Arc<RunPermit>>> = Mutex::new(Vec::new());
 
 thread_local! {
     static IS_SIMULATED: Cell<bool> = const { Cell::new(false) };
@@ -21,9 +21,9 @@ thread_local! {
 
 /// Whether a thread may run. rustix calls the real kernel without the C library.
 #[derive(Default)]
-pub(crate) struct Turn(AtomicU32);
+pub(crate) struct RunPermit(AtomicU32);
 
-impl Turn {
+impl RunPermit {
     fn give(&self) {
         self.0.store(1, Ordering::Release);
         futex::wake(&self.0, futex::Flags::PRIVATE, 1).expect("a valid futex");
@@ -89,14 +89,14 @@ pub(crate) fn with_kernel<T>(work: impl FnOnce(&mut Kernel) -> T) -> T {
     result
 }
 
-pub(crate) fn add_thread(handle: libc::pthread_t, turn: Arc<Turn>) {
+pub(crate) fn add_thread(handle: libc::pthread_t, turn: Arc<RunPermit>) {
     let id = with_kernel(|kernel| kernel.threads.add(handle as usize));
     let mut turns = TURNS.lock().expect("no panic");
     assert_eq!(id, turns.len());
     turns.push(turn);
 }
 
-fn turn_of(thread: ThreadId) -> Arc<Turn> {
+fn turn_of(thread: ThreadId) -> Arc<RunPermit> {
     TURNS.lock().expect("no panic")[thread].clone()
 }
 

@@ -24,7 +24,7 @@ pub mod network;
 pub mod older_kernel;
 
 /// Limit for any operation, on a machine that runs other tests at the same time.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How to start a broker.
 #[derive(Clone, Default)]
@@ -179,7 +179,7 @@ impl Launch {
             stderr,
         } = self.spawn(([127, 0, 0, 1], 0).into());
         let greeting = greeting.into_inner().expect("no thread has panicked");
-        let line = greeting.recv_timeout(PATIENCE).unwrap_or_else(|_| {
+        let line = greeting.recv_timeout(TIMEOUT).unwrap_or_else(|_| {
             let _ = child.kill();
             "it neither started nor stopped".to_owned()
         });
@@ -467,7 +467,7 @@ impl BrokerProcess {
     pub fn wait_until_it_serves(&mut self) {
         let running = self.running.as_mut().expect("the broker runs");
         let greeting = running.greeting.get_mut().expect("no thread has panicked");
-        let line = greeting.recv_timeout(2 * PATIENCE);
+        let line = greeting.recv_timeout(2 * TIMEOUT);
         let listens = line
             .as_ref()
             .ok()
@@ -483,7 +483,7 @@ impl BrokerProcess {
             );
         };
         self.address = address;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while TcpStream::connect(self.address).is_err() {
             assert!(
                 Instant::now() < deadline,
@@ -544,7 +544,7 @@ impl BrokerProcess {
     /// Waits until it exits; returns the exit status and stderr.
     pub fn wait(&mut self) -> (ExitStatus, String) {
         let mut running = self.running.take().expect("the broker runs");
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let status = loop {
             if let Some(status) = running.child.try_wait().expect("it can be waited for") {
                 break status;
@@ -625,7 +625,7 @@ impl Stderr {
         let waited = self
             .kept
             .grown
-            .wait_timeout_while(text, PATIENCE, |text| !text.contains(words));
+            .wait_timeout_while(text, TIMEOUT, |text| !text.contains(words));
         let (kept, timeout) = waited.expect("nobody panics with it");
         let text = kept.clone();
         drop(kept);

@@ -1,7 +1,7 @@
 //! Listeners with TLS of the real binary: clients with certificates, new certificates while clients
 //! are connected, mistakes that the log explains, and a cluster whose nodes use TLS only.
 
-use crate::http::client::{Answer, Http};
+use crate::http::client::{Http, HttpResponse};
 use crate::support;
 
 use std::fs;
@@ -425,7 +425,7 @@ fn https_has_the_principal_of_the_certificate() {
             stream.write_all(request.as_bytes()).await.ok()?;
             let mut response = Vec::new();
             stream.read_to_end(&mut response).await.ok()?;
-            Some(Answer::read(&mut &response[..]).ok()?.status)
+            Some(HttpResponse::read(&mut &response[..]).ok()?.status)
         })
     };
     for address in [node.address(), node.node().parts()[0].1] {

@@ -145,7 +145,7 @@ fn stale_markers_do_not_end_the_next_transaction() {
 }
 
 #[test]
-fn request_that_outlasts_the_patience_of_its_sender_is_ignored() {
+fn request_that_outlasts_the_timeout_of_its_sender_is_ignored() {
     let (node, mut client) = start();
     client.produce("t", &[b"kept"]);
     let delete = DeleteTopicsRequest::default()

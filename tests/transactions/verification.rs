@@ -5,7 +5,7 @@ use klamm_base::ErrorCode;
 use klamm_broker::api::Served;
 use klamm_broker::api::reply::Reply;
 use klamm_broker::api::session::Context;
-use klamm_protocol::usual::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use klamm_protocol::fast_path::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 
 use crate::support::TestNode;
 use crate::support::everyday::{error, text, topic_name};

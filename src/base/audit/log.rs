@@ -26,7 +26,7 @@ use crate::metrics::Metrics;
 use crate::time::Clock;
 
 /// Longest time that a change waits for the disk.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// A change with more resources gets several records.
 const RESOURCES_PER_RECORD: usize = 100;
 /// Limits the memory of one write, because JSON is several times larger than a record.
@@ -184,7 +184,7 @@ impl AuditLog {
         }
         let (waiter, written) = oneshot::channel();
         self.enqueue(self.split(record), Some(waiter));
-        let Ok(answer) = timeout(PATIENCE, written).await else {
+        let Ok(answer) = timeout(TIMEOUT, written).await else {
             self.has_failed.store(true, Relaxed);
             return Err(Unrecorded::Failed);
         };

@@ -14,7 +14,7 @@ use tracing::warn;
 use tracing_subscriber::fmt::MakeWriter;
 
 /// How long a reader may be slow before lines are dropped.
-const PATIENCE: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_millis(100);
 /// A pipe that is ready takes this many bytes without blocking.
 const CHUNK: usize = libc::PIPE_BUF;
 
@@ -46,11 +46,11 @@ impl<F: AsFd> Lines<F> {
         }
     }
 
-    fn takes_more(&self, patience: Duration) -> bool {
-        let patience = Timespec::try_from(patience).ok();
+    fn takes_more(&self, timeout: Duration) -> bool {
+        let timeout = Timespec::try_from(timeout).ok();
         let mut polled = [PollFd::new(&self.to, PollFlags::OUT)];
         loop {
-            match poll(&mut polled, patience.as_ref()) {
+            match poll(&mut polled, timeout.as_ref()) {
                 Err(Errno::INTR) => {}
                 Ok(0) => return false,
                 // An error shows when it is written to.
@@ -63,17 +63,17 @@ impl<F: AsFd> Lines<F> {
     /// without a log.
     fn write_line(&self, line: &[u8]) {
         let mut missing = self.missing.lock();
-        let mut patience = match missing.lines {
-            0 => PATIENCE,
+        let mut timeout = match missing.lines {
+            0 => TIMEOUT,
             _ => Duration::ZERO,
         };
         let line_break = missing.cut.then_some(&b"\n"[..]);
         for chunk in line_break.into_iter().chain(line.chunks(CHUNK)) {
-            if !self.takes_more(patience) {
+            if !self.takes_more(timeout) {
                 missing.lines += 1;
                 return;
             }
-            patience = PATIENCE;
+            timeout = TIMEOUT;
             if self.write_chunk(chunk).is_err() {
                 return;
             }

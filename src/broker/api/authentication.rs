@@ -19,7 +19,7 @@ use klamm_network::security::sasl::{
 };
 
 /// The broker's answer to a message of SASL.
-pub struct Answer {
+pub struct SaslResponse {
     pub message: Vec<u8>,
     /// Time until the client must authenticate itself again; 0 if it need not, or is not
     /// authenticated yet.
@@ -49,7 +49,7 @@ pub async fn advance(
     session: &Session,
     mut attempt: Attempt,
     message: &[u8],
-) -> Result<Answer, String> {
+) -> Result<SaslResponse, String> {
     let broker = &session.broker;
     let at = surroundings(session);
     let mechanism = attempt.mechanism;
@@ -71,7 +71,7 @@ pub async fn advance(
         Ok(Step::Continue(exchange, message)) => {
             attempt.exchange = exchange;
             session.login.resume(attempt);
-            return Ok(Answer {
+            return Ok(SaslResponse {
                 message,
                 lifetime_ms: 0,
             });
@@ -94,7 +94,7 @@ pub async fn advance(
                             Outcome::Successful
                         },
                     );
-                    return Ok(Answer {
+                    return Ok(SaslResponse {
                         message,
                         lifetime_ms: lifetime_ms.unwrap_or(0),
                     });

@@ -76,7 +76,7 @@ pub struct Dispatched {
 }
 
 /// How long a request waits until this broker has joined its cluster.
-const JOIN_PATIENCE: Duration = Duration::from_secs(5);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Handles a request frame up to the end of the ordered phase. A response that is ready immediately
 /// is written to `outbox`. Returns an error if the frame has no known API or version; the
@@ -196,10 +196,10 @@ fn report_unsupported(
 fn hold(session: Arc<Session>, frame: Bytes, memory: Option<Reserved>) -> Handled {
     let future = Box::pin(async move {
         let joined = session.broker.membership.joined.wait();
-        if timeout(JOIN_PATIENCE, joined).await.is_err() {
+        if timeout(JOIN_TIMEOUT, joined).await.is_err() {
             return Err("this broker has not joined its cluster yet".into());
         }
-        if timeout(JOIN_PATIENCE, session.broker.membership.own_address.wait())
+        if timeout(JOIN_TIMEOUT, session.broker.membership.own_address.wait())
             .await
             .is_err()
         {

@@ -21,6 +21,7 @@ pub(super) mod requests {
     pub use klamm_protocol::connections::DescribeConnectionsRequest;
     pub use klamm_protocol::doctor::{DescribeProblemsRequest, FindUnreadRequest};
     pub use klamm_protocol::events::{CopyEventsRequest, DescribeEventsRequest};
+    pub use klamm_protocol::fast_path::produce::ProduceRequest;
     pub use klamm_protocol::front::{ActAsRequest, AppendAtRequest, ForwardHttpRequest};
     pub use klamm_protocol::jobs::{
         CallWorkersRequest, DescribeJobsRequest, FindIdleWorkersRequest, SkipJobRequest,
@@ -45,7 +46,6 @@ pub(super) mod requests {
     pub use klamm_protocol::supplement::{
         ApiVersionsRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
     };
-    pub use klamm_protocol::usual::produce::ProduceRequest;
     pub use klamm_protocol::voters::AlterVoterRequest;
 }
 

@@ -15,7 +15,7 @@ use klamm_base::topic_name::validate_topic_name;
 use klamm_base::{ApiError, ErrorCode, coordinator_topics};
 
 const POLICY: &str = "cleanup.policy";
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// `NAME[:PARTITIONS[:REPLICAS[:CLEANUP-POLICY]]]`, as in the variable `KAFKA_CREATE_TOPICS` of Kafka's images.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ impl Broker {
         }
         let request = CreateTopicsRequest::default()
             .with_topics(missing.iter().map(FirstTopic::to_request).collect())
-            .with_timeout_ms(PATIENCE.as_millis() as i32);
+            .with_timeout_ms(TIMEOUT.as_millis() as i32);
         let creating = async {
             if !self.is_intended_cluster().await {
                 let objection = self.peers.recall().objection().unwrap_or_default();
@@ -102,7 +102,7 @@ impl Broker {
         };
         let timed_out =
             || ApiError::new(ErrorCode::RequestTimedOut, "the controller does not answer");
-        let results = timeout(PATIENCE, creating)
+        let results = timeout(TIMEOUT, creating)
             .await
             .unwrap_or_else(|_| Err(timed_out()));
         let reason = |name: &str| {

@@ -1,7 +1,7 @@
 //! Acquires records for a member, and waits if there are none.
 //!
 //! A waiting fetch registers before its last attempt, so that it misses nothing. It ends early if records wait for
-//! its member on another node (see [`super::lookout`]).
+//! its member on another node (see [`super::wakeup`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use super::demand::Demand;
 use super::excerpt::Excerpt;
 use super::partition::SharePartition;
-use super::sessions::{MemberKey, Turn};
+use super::sessions::{AcquirePermit, MemberKey};
 use crate::Broker;
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
@@ -29,7 +29,7 @@ const COLLECTED_BYTES_MAX: usize = 8 << 20;
 
 pub struct ShareFetch {
     pub partitions: Vec<Arc<SharePartition>>,
-    pub turn: Arc<Turn>,
+    pub permit: Arc<AcquirePermit>,
     pub demand: Demand,
     pub max_bytes: usize,
     pub max_wait: Duration,
@@ -59,24 +59,24 @@ impl ShareFetch {
         let may_wait = fetched.is_empty() && self.begin_wait(broker, &partitions);
         while may_wait
             && fetched.is_empty()
-            && !*self.turn.is_over.lock()
+            && !*self.permit.is_over.lock()
             && Instant::now() < deadline
         {
             let _watches: Vec<_> = partitions
                 .iter()
-                .map(|it| Watch::new(it, self.isolation, &self.turn.signal))
+                .map(|it| Watch::new(it, self.isolation, &self.permit.signal))
                 .collect();
             fetched = self.attempt(broker, &partitions).await;
             if fetched.is_empty() {
-                let _ = timeout_at(deadline, self.turn.signal.raised()).await;
+                let _ = timeout_at(deadline, self.permit.signal.raised()).await;
             }
         }
-        self.turn.end_wait();
+        self.permit.end_wait();
         if let Some(partition) = partitions.first()
             && !fetched.is_empty()
         {
             // It may have left records for others.
-            partition.lookout.wake();
+            partition.wakeup.wake();
         }
         fetched
     }
@@ -86,7 +86,7 @@ impl ShareFetch {
         let Some(partition) = partitions.first() else {
             return true;
         };
-        partition.lookout.note_idle_worker();
+        partition.wakeup.note_idle_worker();
         let member = MemberKey {
             group: partition.key.group.clone(),
             id: self.demand.member.clone(),
@@ -176,7 +176,7 @@ impl ShareFetch {
     ) -> Result<Taken, ErrorCode> {
         let log = &partition.log;
         let bytes = bytes.min(self.max_bytes);
-        let signal = Some(&self.turn.signal);
+        let signal = Some(&self.permit.signal);
         let mut read = read_one(&broker.replicas, log, offset, bytes, self.isolation, signal).await;
         if has_bug(Bug::ShareSkipsUploads) && log.readable().is_some_and(|it| offset < it.start) {
             read = Err(ErrorCode::OffsetOutOfRange);
@@ -197,7 +197,7 @@ impl ShareFetch {
             pass_compacted(broker, partition, &mut read, offset).await;
         }
         broker.check_rules(partition)?;
-        let is_over = self.turn.is_over.lock();
+        let is_over = self.permit.is_over.lock();
         // Only the first batch of a response may exceed its limit.
         if *is_over || self.demand.has_records && read.len > self.max_bytes {
             return Ok(Taken::Enough);

@@ -21,8 +21,6 @@ mod excerpt;
 pub mod fetch;
 mod labels;
 pub mod letters;
-mod lookout;
-mod lookout_handle;
 mod losses;
 mod operator;
 mod order;
@@ -39,7 +37,9 @@ mod tally;
 mod task;
 #[cfg(test)]
 mod tests;
-mod whereabouts;
+mod wakeup_handle;
+mod worker_locations;
+mod worker_wakeup;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -53,12 +53,12 @@ use uuid::Uuid;
 use self::decoding::Decoder;
 use self::deliveries::Deliveries;
 use self::deliveries::admission::{Now, Rules};
-use self::lookout_handle::LookoutHandle;
 use self::partition::SharePartition;
 use self::reports::Reports;
 use self::schedule::Budget;
 use self::sessions::{MemberKey, Members, Sessions};
-use self::whereabouts::Whereabouts;
+use self::wakeup_handle::WakeupHandle;
+use self::worker_locations::WorkerLocations;
 use crate::Broker;
 use klamm_base::ErrorCode;
 use klamm_base::cluster_clock::ClusterClock;
@@ -82,9 +82,9 @@ pub struct Shares {
     pub sessions: Mutex<Sessions>,
     partitions: Mutex<BTreeMap<ShareKey, Arc<SharePartition>>>,
     /// By group. Locked after `partitions`.
-    lookouts: Mutex<HashMap<StrBytes, Arc<LookoutHandle>>>,
+    wakeups: Mutex<HashMap<StrBytes, Arc<WakeupHandle>>>,
     /// Of the groups that this broker coordinates.
-    pub(crate) whereabouts: Mutex<Whereabouts>,
+    pub(crate) worker_locations: Mutex<WorkerLocations>,
     reports: Mutex<Reports>,
     schedules: Arc<Budget>,
     decoder: Decoder,
@@ -97,8 +97,8 @@ impl Shares {
             coordinator: Shards::new(config.share.state_topic_num_partitions, clock),
             sessions: Mutex::default(),
             partitions: Mutex::default(),
-            lookouts: Mutex::default(),
-            whereabouts: Mutex::default(),
+            wakeups: Mutex::default(),
+            worker_locations: Mutex::default(),
             reports: Mutex::default(),
             schedules: Budget::new(SCHEDULE_BYTES_MIN, Share::Schedules.bytes() as usize),
             decoder: Decoder::new(),
@@ -132,12 +132,12 @@ impl Shares {
         }
     }
 
-    /// The partitions for the lookout of a group. Without any, it is removed.
+    /// The partitions for the wakeup task of a group. Without any, it is removed.
     fn watched_partitions(&self, group: &StrBytes) -> Option<Vec<Arc<SharePartition>>> {
         let all = self.partitions.lock();
         let partitions = partitions_of(&all, group);
         if partitions.is_empty() {
-            self.lookouts.lock().remove(group);
+            self.wakeups.lock().remove(group);
             return None;
         }
         Some(partitions)
@@ -242,19 +242,19 @@ impl Broker {
             }
             known.close(ErrorCode::NotLeaderOrFollower);
         }
-        let mut lookouts = self.shares.lookouts.lock();
-        let lookout = lookouts.entry(key.group.clone()).or_insert_with(|| {
-            let lookout = Arc::new(LookoutHandle::default());
-            let task = lookout::run(self.clone(), key.group.clone(), lookout.clone());
+        let mut wakeups = self.shares.wakeups.lock();
+        let wakeup = wakeups.entry(key.group.clone()).or_insert_with(|| {
+            let wakeup = Arc::new(WakeupHandle::default());
+            let task = worker_wakeup::run(self.clone(), key.group.clone(), wakeup.clone());
             spawn_vital("share-lookout", task);
-            lookout
+            wakeup
         });
         let partition = Arc::new(SharePartition::new(
             key.clone(),
             log,
             led_since,
             rules,
-            lookout.clone(),
+            wakeup.clone(),
             self.clock.mono(),
         ));
         partitions.insert(key, partition.clone());

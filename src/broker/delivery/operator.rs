@@ -20,8 +20,8 @@ use klamm_protocol::share_state::{PartitionState, SUMMARIZE};
 use klamm_replica::waiters::Signal;
 
 /// How long a list waits for the scans of a partition that was just loaded.
-const LIST_PATIENCE: Duration = Duration::from_secs(3);
-const SKIP_PATIENCE: Duration = Duration::from_secs(15);
+const LIST_TIMEOUT: Duration = Duration::from_secs(3);
+const SKIP_TIMEOUT: Duration = Duration::from_secs(15);
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 impl Broker {
@@ -50,7 +50,7 @@ impl Broker {
         let Some(partition) = self.begun_partition(key, config).await? else {
             return Ok(DescribeJobsResponse::default());
         };
-        let (deadline, log_end) = (Instant::now() + LIST_PATIENCE, partition.log_end(config));
+        let (deadline, log_end) = (Instant::now() + LIST_TIMEOUT, partition.log_end(config));
         while !partition.inspect(|it| it.is_scanned(log_end))? && Instant::now() < deadline {
             sleep(LOOK_AGAIN).await;
         }
@@ -69,7 +69,7 @@ impl Broker {
             let message = "the group has not begun to read this partition";
             return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         };
-        let deadline = Instant::now() + SKIP_PATIENCE;
+        let deadline = Instant::now() + SKIP_TIMEOUT;
         let label = timeout_at(deadline, self.read_label(&partition, config, offset)).await;
         let label = label.map_err(|_| refusal(NotSkipped::Scanning))??;
         loop {

@@ -12,7 +12,7 @@ use super::deliveries::{Deliveries, GivenUp};
 use super::demand::Demand;
 use super::excerpt::Excerpt;
 use super::labels::is_emptied;
-use super::lookout_handle::LookoutHandle;
+use super::wakeup_handle::WakeupHandle;
 use klamm_base::ErrorCode;
 use klamm_base::config::ShareGroupConfig;
 use klamm_base::config::def::share::IsolationLevel;
@@ -38,7 +38,7 @@ pub struct SharePartition {
     pub led_since: LeaderEpoch,
     /// When they change, the state is loaded again.
     pub(super) rules: Rules,
-    pub(super) lookout: Arc<LookoutHandle>,
+    pub(super) wakeup: Arc<WakeupHandle>,
     inner: DiskMutex<Inner>,
     /// The number of writes that the share coordinator has committed, and why there will be no more.
     stored: watch::Sender<(u64, Option<ErrorCode>)>,
@@ -86,7 +86,7 @@ impl SharePartition {
         log: Arc<Partition>,
         led_since: LeaderEpoch,
         rules: Rules,
-        lookout: Arc<LookoutHandle>,
+        wakeup: Arc<WakeupHandle>,
         now: Mono,
     ) -> Self {
         Self {
@@ -94,7 +94,7 @@ impl SharePartition {
             log,
             led_since,
             rules,
-            lookout,
+            wakeup,
             inner: DiskMutex::new(Inner {
                 last_used: now,
                 read_bytes: 1 << 20,
@@ -376,6 +376,6 @@ impl SharePartition {
         inner.fetches.all(&mut signals);
         drop(inner);
         signals.iter().for_each(|signal| signal.raise());
-        self.lookout.wake();
+        self.wakeup.wake();
     }
 }

@@ -27,13 +27,13 @@ pub struct MemberKey {
 /// The right of a request to acquire records. It ends with the next request of the session, so that a
 /// waiting fetch delays no acknowledgement, and takes nothing for a member that has gone.
 #[derive(Default)]
-pub struct Turn {
+pub struct AcquirePermit {
     pub is_over: Mutex<bool>,
     pub signal: Arc<Signal>,
     is_waiting: AtomicBool,
 }
 
-impl Turn {
+impl AcquirePermit {
     pub(super) fn end_wait(&self) {
         self.is_waiting.store(false, Relaxed);
     }
@@ -49,7 +49,7 @@ pub struct ShareSession {
     connection: Uuid,
     next_epoch: i32,
     pub partitions: BTreeSet<(TopicId, i32)>,
-    pub turn: Arc<Turn>,
+    pub permit: Arc<AcquirePermit>,
     /// This many fetches do not wait, because records wait for the member on another node.
     passes: usize,
 }
@@ -112,14 +112,14 @@ impl Sessions {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
         session.next_epoch = epoch.checked_add(1).unwrap_or(1);
-        std::mem::take(&mut session.turn).end();
+        std::mem::take(&mut session.permit).end();
         Ok(Some(session))
     }
 
     /// Returns `None` if the member has no session.
     fn remove(&mut self, member: &MemberKey) -> Option<()> {
         let session = self.by_member.remove(member)?;
-        session.turn.end();
+        session.permit.end();
         if let Some(Connection { members, .. }) = self.connections.get_mut(&session.connection)
             && let Some(ids) = members.get_mut(&member.group)
         {
@@ -140,7 +140,7 @@ impl Sessions {
             session.passes -= 1;
             return false;
         }
-        session.turn.is_waiting.store(true, Relaxed);
+        session.permit.is_waiting.store(true, Relaxed);
         true
     }
 
@@ -154,8 +154,8 @@ impl Sessions {
             };
             // A client may come once for each of its partitions, before it goes to the next node.
             session.passes = session.partitions.len();
-            if !is_one_sent && session.turn.is_waiting.swap(false, Relaxed) {
-                session.turn.end();
+            if !is_one_sent && session.permit.is_waiting.swap(false, Relaxed) {
+                session.permit.end();
                 session.passes = session.passes.saturating_sub(1);
                 is_one_sent = true;
             }

@@ -82,7 +82,7 @@ pub async fn run(
     {
         partitions.remove(&partition.key);
     }
-    partition.lookout.wake();
+    partition.wakeup.wake();
 }
 
 fn is_being_copied(broker: &Broker, partition: &SharePartition) -> bool {

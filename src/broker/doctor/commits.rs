@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::habits::PATIENCE;
+use super::habits::MIN_STALL_THRESHOLD;
 use super::members::Reading;
 use super::rules::{Backlog, LASTING};
 use super::track::{Track, TrackedGroup, TrackedTopic};
@@ -16,7 +16,7 @@ const AHEAD_FOR: Duration = Duration::from_secs(15);
 
 pub(super) fn is_one_behind(track: &Track, now: Mono) -> bool {
     let since = track.stopping.one_behind_since;
-    let has_lasted = since.is_some_and(|it| now.since(it) >= PATIENCE);
+    let has_lasted = since.is_some_and(|it| now.since(it) >= MIN_STALL_THRESHOLD);
     track.is_committed && has_lasted && !matches!(track.reading, Reading::Repeats(_))
 }
 
@@ -33,7 +33,7 @@ pub(super) fn last_offset(backlog: &Backlog<'_>) -> Option<Finding> {
     let mut others = tracks.filter(|it| !is_one_behind(it, now));
     let is_habit = one_behind >= 2 || (one_behind == 1 && topic.advances >= 2);
     let ready_for = group.habits.ready_for(now);
-    if !is_habit || ready_for < PATIENCE || !others.all(|it| it.reading.is_cause()) {
+    if !is_habit || ready_for < MIN_STALL_THRESHOLD || !others.all(|it| it.reading.is_cause()) {
         return None;
     }
     let cause = format!(

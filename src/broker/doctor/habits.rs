@@ -9,8 +9,8 @@ use klamm_base::time::Mono;
 use klamm_coordinator::group::facts::{GroupFacts, Readers};
 
 /// Consumers commit every five seconds by default, so shorter pauses mean nothing.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
-const PATIENCE_WITH_FRAMEWORKS: Duration = Duration::from_secs(150);
+pub(super) const MIN_STALL_THRESHOLD: Duration = Duration::from_secs(30);
+const MIN_STALL_THRESHOLD_WITH_FRAMEWORKS: Duration = Duration::from_secs(150);
 /// A group that has run for less was a trial, and nobody misses it.
 const ESTABLISHED_AFTER: Duration = Duration::from_secs(60);
 /// A group is abandoned after this time without members, or after five times as long as it has run.
@@ -37,12 +37,12 @@ pub(super) struct Habits {
     /// The same for its present backlog.
     worst_delay: Duration,
     /// Zero before the first survey.
-    least_patience: Duration,
+    min_stall_threshold: Duration,
     has_members: bool,
     /// From the first to the last time at which it had members or advanced, without an unusual gap.
     active: Option<Range<Mono>>,
     /// It ran before this coordinator knew it, and counts as established until this time.
-    vouched_until: Mono,
+    established_until: Mono,
     /// Its members are not to blame for the time before.
     ready_since: Mono,
     /// When it has last advanced in a partition in which it was far behind.
@@ -57,7 +57,7 @@ impl Habits {
     /// For a group that is known to have stopped this long ago, before its coordinator changed.
     pub fn of_stopped(age: Duration, now: Mono) -> Self {
         Self {
-            vouched_until: now + ABANDONED_AFTER.saturating_sub(age),
+            established_until: now + ABANDONED_AFTER.saturating_sub(age),
             ..Self::default()
         }
     }
@@ -68,16 +68,16 @@ impl Habits {
     }
 
     pub fn follow(&mut self, facts: &GroupFacts, progress: Option<Progress>, now: Mono) {
-        let is_first_survey = self.least_patience.is_zero();
-        self.least_patience = match facts.readers {
-            Readers::Framework => PATIENCE_WITH_FRAMEWORKS,
-            _ => PATIENCE,
+        let is_first_survey = self.min_stall_threshold.is_zero();
+        self.min_stall_threshold = match facts.readers {
+            Readers::Framework => MIN_STALL_THRESHOLD_WITH_FRAMEWORKS,
+            _ => MIN_STALL_THRESHOLD,
         };
         if self.has_started(facts) || facts.is_restarting {
             self.ready_since = now;
         }
         if facts.is_inherited && facts.members > 0 && is_first_survey {
-            self.vouched_until = now + ABANDONED_AFTER;
+            self.established_until = now + ABANDONED_AFTER;
         }
         if facts.members > 0 || progress.is_some() {
             self.note_activity(now);
@@ -93,7 +93,7 @@ impl Habits {
         if !self.has_members {
             let gap = self.absent_for(now).unwrap_or_default();
             self.absence = self.absence.max(gap);
-            if gap > self.patience(now) {
+            if gap > self.stall_threshold(now) {
                 since = now;
             }
         }
@@ -103,7 +103,7 @@ impl Habits {
     fn learn(&mut self, progress: Progress, now: Mono) {
         let absence = std::mem::take(&mut self.absence);
         let length = progress.waited.max(absence);
-        if 2 * length > PATIENCE {
+        if 2 * length > MIN_STALL_THRESHOLD {
             self.rhythm.learn(Pause {
                 length,
                 ended: now,
@@ -119,7 +119,7 @@ impl Habits {
 
     /// `delay` is the time that the group now takes to reach a new record.
     pub fn follow_backlog(&mut self, delay: Duration, now: Mono) {
-        if delay >= PATIENCE / 2 {
+        if delay >= MIN_STALL_THRESHOLD / 2 {
             self.worst_delay = self.worst_delay.max(delay.min(self.ready_for(now)));
         } else if !self.worst_delay.is_zero() {
             self.backlogs.learn(Pause {
@@ -132,12 +132,16 @@ impl Habits {
 
     /// A group is lagging if it takes this long to reach a new record.
     pub fn delay_limit(&self, now: Mono) -> Duration {
-        self.backlogs.patience(now).max(2 * self.patience(now))
+        self.backlogs
+            .stall_threshold(now)
+            .max(2 * self.stall_threshold(now))
     }
 
     /// The time without progress that is normal for this group, with or without members.
-    pub fn patience(&self, now: Mono) -> Duration {
-        self.rhythm.patience(now).max(self.least_patience)
+    pub fn stall_threshold(&self, now: Mono) -> Duration {
+        self.rhythm
+            .stall_threshold(now)
+            .max(self.min_stall_threshold)
     }
 
     pub fn ready_for(&self, now: Mono) -> Duration {
@@ -168,10 +172,10 @@ impl Habits {
     }
 
     pub fn is_abandoned(&self, now: Mono) -> bool {
-        if self.has_members || now < self.vouched_until {
+        if self.has_members || now < self.established_until {
             return false;
         }
-        let missed_for = self.patience(now) + ABANDONED_AFTER.min(5 * self.has_run_for());
+        let missed_for = self.stall_threshold(now) + ABANDONED_AFTER.min(5 * self.has_run_for());
         !self.is_established() || self.absent_for(now) > Some(missed_for)
     }
 

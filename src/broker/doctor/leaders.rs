@@ -15,7 +15,7 @@ use klamm_protocol::fields::ByTopic;
 use klamm_protocol::peer::{Purpose, VERSION};
 
 /// A scrape must not wait long for a node that hangs.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// By topic and partition.
 pub type Questions = BTreeMap<TopicId, BTreeMap<i32, Question>>;
@@ -58,10 +58,7 @@ impl Broker {
         }
         let asking = by_node.into_iter().map(|(node, wanted)| {
             let topics = ByTopic::group(wanted);
-            timeout(
-                PATIENCE,
-                self.ask_leader(node, FindUnreadRequest { topics }),
-            )
+            timeout(TIMEOUT, self.ask_leader(node, FindUnreadRequest { topics }))
         });
         let responses = join_all(asking).await.into_iter().flatten().flatten();
         for topic in responses.flat_map(|it| it.topics) {

@@ -44,7 +44,7 @@ use self::fetches::Fetchers;
 use self::log_limit::LogLimit;
 use self::onsets::Onsets;
 use self::producers::Producers;
-use self::reading::DiskTurns;
+use self::reading::DiskPermits;
 use self::survey::Surveys;
 use crate::Broker;
 use klamm_base::findings::{Filter, Finding, Incidents, Kind, Severity};
@@ -54,7 +54,7 @@ pub struct Doctor {
     incidents: Mutex<Incidents>,
     log_limit: Mutex<LogLimit>,
     surveys: Surveys,
-    disk_turns: DiskTurns,
+    disk_permits: DiskPermits,
     onsets: Mutex<Onsets>,
     producers: Mutex<Producers>,
     pub(crate) fetchers: Fetchers,

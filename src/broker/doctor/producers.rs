@@ -65,8 +65,8 @@ impl Producers {
         }
     }
 
-    pub fn patience(&self, id: &str, now: Now) -> Duration {
+    pub fn stall_threshold(&self, id: &str, now: Now) -> Duration {
         let rhythm = self.rhythms.get(&program_of(id));
-        rhythm.map_or(Duration::ZERO, |it| it.patience(now.mono))
+        rhythm.map_or(Duration::ZERO, |it| it.stall_threshold(now.mono))
     }
 }

@@ -20,14 +20,14 @@ use klamm_replica::partition::Partition;
 /// No read begins after this time. The coordinator keeps what was found, and asks for the rest next time.
 const READING: Duration = Duration::from_millis(700);
 /// The response does not wait longer for a read.
-const PATIENCE: Duration = Duration::from_millis(1200);
+const TIMEOUT: Duration = Duration::from_millis(1200);
 /// A disk that hangs holds at most this many threads.
 const THREADS_PER_DISK: usize = 2;
 
 #[derive(Default)]
-pub struct DiskTurns(Mutex<HashMap<u64, Arc<Semaphore>>>);
+pub struct DiskPermits(Mutex<HashMap<u64, Arc<Semaphore>>>);
 
-impl DiskTurns {
+impl DiskPermits {
     fn of(&self, disk: u64) -> Arc<Semaphore> {
         let new = || Arc::new(Semaphore::new(THREADS_PER_DISK));
         self.0.lock().entry(disk).or_insert_with(new).clone()
@@ -58,7 +58,7 @@ impl Broker {
         let mut ends = blocking(move || broker.find_ends(request)).await;
         let disks = ends.searches_by_disk.into_iter();
         let searching =
-            disks.map(|(disk, searches)| timeout(PATIENCE, self.search_disk(disk, searches)));
+            disks.map(|(disk, searches)| timeout(TIMEOUT, self.search_disk(disk, searches)));
         for search in join_all(searching).await.into_iter().flatten().flatten() {
             ends.rows[search.row].1 = search.log;
         }
@@ -112,9 +112,9 @@ impl Broker {
     async fn search_disk(&self, disk: u64, mut searches: Vec<Search>) -> Vec<Search> {
         let clock = self.clock.clone();
         let deadline = clock.mono() + READING;
-        let turn = self.doctor.disk_turns.of(disk).acquire_owned().await;
+        let permit = self.doctor.disk_permits.of(disk).acquire_owned().await;
         blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             let has_time = || clock.mono() < deadline;
             for search in &mut searches {
                 search

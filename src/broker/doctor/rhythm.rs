@@ -6,8 +6,8 @@ use std::time::Duration;
 use klamm_base::time::Mono;
 
 /// A single pause may have been a failure, so it is trusted only this far.
-const PATIENCE_AFTER_ONE: Duration = Duration::from_secs(900);
-const PATIENCE_MAX: Duration = Duration::from_secs(2 * 86_400);
+const MAX_STALL_THRESHOLD_AFTER_ONE: Duration = Duration::from_secs(900);
+const MAX_STALL_THRESHOLD: Duration = Duration::from_secs(2 * 86_400);
 /// A pause is forgotten after this time, or after five times its length.
 const REMEMBERED_FOR: Duration = Duration::from_secs(3600);
 const PAUSES_MAX: usize = 8;
@@ -49,11 +49,12 @@ impl Rhythm {
     }
 
     /// A pause is a change for the worse if it lasts for this time.
-    pub fn patience(&self, now: Mono) -> Duration {
+    pub fn stall_threshold(&self, now: Mono) -> Duration {
         let mut known = self.pauses.iter().filter(|it| it.is_remembered(now));
         let twice = |pause: Option<&Pause>| pause.map_or(Duration::ZERO, |it| 2 * it.length);
         let once = twice(known.clone().find(|it| !it.is_absence));
         let repeated = twice(known.nth(1));
-        once.min(PATIENCE_AFTER_ONE).max(repeated.min(PATIENCE_MAX))
+        once.min(MAX_STALL_THRESHOLD_AFTER_ONE)
+            .max(repeated.min(MAX_STALL_THRESHOLD))
     }
 }

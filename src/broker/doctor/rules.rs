@@ -25,7 +25,7 @@ impl TrackedGroup {
     fn is_running(&self, now: Mono) -> bool {
         let habits = &self.habits;
         let has_moved =
-            (habits.absent_for(now)).is_some_and(|time| time < 2 * habits.patience(now));
+            (habits.absent_for(now)).is_some_and(|time| time < 2 * habits.stall_threshold(now));
         let is_unseen = self.readers == Readers::Unmanaged && habits.is_established();
         self.members > 0 || (is_unseen && has_moved)
     }
@@ -48,7 +48,7 @@ impl TrackedGroup {
         if self.members < self.tracks().count() && !is_repeating {
             time = time.min(habits.free_for(now));
         }
-        (time >= habits.patience(now)).then_some(time)
+        (time >= habits.stall_threshold(now)).then_some(time)
     }
 }
 
@@ -160,10 +160,13 @@ impl<'a> Backlog<'a> {
 
     fn without_members(&self) -> Option<Finding> {
         let habits = &self.group.habits;
-        let (patience, is_abandoned) = (habits.patience(self.now), habits.is_abandoned(self.now));
-        let is_old = is_abandoned && self.age_ms() >= patience.as_millis() as i64;
+        let (stall_threshold, is_abandoned) = (
+            habits.stall_threshold(self.now),
+            habits.is_abandoned(self.now),
+        );
+        let is_old = is_abandoned && self.age_ms() >= stall_threshold.as_millis() as i64;
         let is_restarting = habits.absent_for(self.now).is_some_and(|it| it < RESTART);
-        if !is_old && (self.delay < patience || is_restarting) {
+        if !is_old && (self.delay < stall_threshold || is_restarting) {
             return None;
         }
         let advice = if is_abandoned {
@@ -188,8 +191,8 @@ impl<'a> Backlog<'a> {
             .retention_ms
             .map_or(Duration::MAX, |ms| Duration::from_millis(ms as u64 / 2));
         // Records that are read but not committed yet are not in danger.
-        let patience = self.group.habits.patience(self.now);
-        let uncommitted = patience.min(half.max(patience / 3));
+        let stall_threshold = self.group.habits.stall_threshold(self.now);
+        let uncommitted = stall_threshold.min(half.max(stall_threshold / 3));
         if self.group.is_running(self.now) && self.delay < uncommitted {
             return None;
         }

@@ -16,7 +16,7 @@ use klamm_coordinator::share_state::record::ShareKey;
 use klamm_coordinator::share_state::shard::NO_START;
 use klamm_protocol::share_state::{PartitionState, SUMMARIZE};
 
-const PATIENCE: Duration = Duration::from_millis(1500);
+const TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl Broker {
     /// A position stays unknown if its coordinator does not answer in time.
@@ -53,7 +53,7 @@ impl Broker {
                 self.ask_share_coordinator_once::<SUMMARIZE>(&key, PartitionState::default());
             (at, state.await)
         });
-        let mut answers = Box::pin(asking.buffer_unordered(AT_ONCE).take_until(sleep(PATIENCE)));
+        let mut answers = Box::pin(asking.buffer_unordered(AT_ONCE).take_until(sleep(TIMEOUT)));
         while let Some((at, state)) = answers.next().await {
             if let Ok(state) = state {
                 let (offset, completed) = state.position();

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::habits::{Habits, PATIENCE, Progress};
+use super::habits::{Habits, MIN_STALL_THRESHOLD, Progress};
 use super::members::{Beginning, Reading, own_readers};
 use super::stopping::Stopping;
 use klamm_base::findings::ClientName;
@@ -316,12 +316,12 @@ impl TrackedTopic {
         if track.share.is_some() || !track.is_committed {
             return is_outdated;
         }
-        let patience = if group.members > 0 {
+        let stall_threshold = if group.members > 0 {
             COMMIT_TIME
         } else {
             Duration::ZERO
         };
-        let lost = track.take_loss(log.start_offset, patience, now.mono);
+        let lost = track.take_loss(log.start_offset, stall_threshold, now.mono);
         if lost > 0 && self.is_wanted {
             let before = self.loss.map_or(0, |(count, _)| count);
             self.loss = Some((before.saturating_add(lost), now.mono));
@@ -406,7 +406,7 @@ impl Track {
         let progress = Progress {
             records: done(new).saturating_sub(done(old)).max(0),
             waited: self.still_for(now),
-            is_of_backlog: self.delay(now) >= PATIENCE / 2,
+            is_of_backlog: self.delay(now) >= MIN_STALL_THRESHOLD / 2,
         };
         *self = Self {
             counted_to: self.counted_to,
@@ -600,9 +600,9 @@ impl Track {
     }
 
     /// The unread records below the log start offset that were not counted before.
-    fn take_loss(&mut self, start: Offset, patience: Duration, now: Mono) -> i64 {
+    fn take_loss(&mut self, start: Offset, stall_threshold: Duration, now: Mono) -> i64 {
         let from = self.first_unread.max(self.counted_to);
-        if from >= start || now.since(*self.gap_since.get_or_insert(now)) < patience {
+        if from >= start || now.since(*self.gap_since.get_or_insert(now)) < stall_threshold {
             return 0;
         }
         self.gap_since = None;

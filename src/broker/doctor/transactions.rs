@@ -15,12 +15,12 @@ use crate::cluster_view::topics::is_internal;
 use klamm_base::findings::Finding;
 use klamm_coordinator::transaction::request::TransactionFilter;
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Broker {
     /// `None` if a coordinator does not answer.
     pub(crate) async fn blocking_transactions(self: &Arc<Self>) -> Option<Vec<Finding>> {
-        let transactions = timeout(PATIENCE, self.long_transactions()).await.ok()??;
+        let transactions = timeout(TIMEOUT, self.long_transactions()).await.ok()??;
         let image = self.metadata.image().clone();
         let id_of = |topic: &TopicData| {
             image
@@ -51,13 +51,13 @@ impl Broker {
                     .filter_map(|it| partitions[it].log.as_ref());
                 Some((topic.topic.as_str(), logs.collect()))
             });
-            let patience = producers.patience(&transaction.transactional_id, now);
+            let stall_threshold = producers.stall_threshold(&transaction.transactional_id, now);
             let open = OpenTransaction {
                 id: &transaction.transactional_id,
                 producer_id: transaction.producer_id.0,
                 began: transaction.transaction_start_time_ms,
                 timeout_ms: transaction.transaction_timeout_ms,
-                patience_ms: patience.as_millis() as i64,
+                stall_threshold_ms: stall_threshold.as_millis() as i64,
                 topics: topics.collect(),
             };
             open.findings(now.wall_ms)

@@ -20,7 +20,7 @@ use klamm_protocol::peer::{Purpose, VERSION};
 const COPIES: usize = 2;
 /// Most nodes that are asked to keep it.
 const ATTEMPTS: usize = 4;
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Gives the new events of this node to others, until `stop`. A failed attempt is not repeated.
 pub async fn copy(broker: Arc<Broker>, stop: CancellationToken) {
@@ -37,7 +37,7 @@ pub async fn copy(broker: Arc<Broker>, stop: CancellationToken) {
             // Together, because a stopping node cannot wait for one that does not answer.
             while missing > 0 && keepers.len() > 0 {
                 let asked = keepers.by_ref().take(missing);
-                let sent = asked.map(|id| timeout(PATIENCE, send(&broker, id, &request)));
+                let sent = asked.map(|id| timeout(TIMEOUT, send(&broker, id, &request)));
                 let sent = join_all(sent).await;
                 missing -= sent.iter().filter(|it| **it == Ok(Some(()))).count();
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::warn;
 
-use super::lifecycle::{RETRY_AFTER, Wish, heartbeat, is_replaced};
+use super::lifecycle::{HeartbeatIntent, RETRY_AFTER, heartbeat, is_replaced};
 use crate::Broker;
 use klamm_base::events::{Event, Kind};
 use klamm_base::ids::BrokerId;
@@ -16,17 +16,17 @@ use klamm_base::metadata::MetadataImage;
 
 /// A stopping broker waits this long for a new controller.
 const ABANDONED: Duration = Duration::from_secs(2);
-/// A stopping broker still serves this long after the hand-over, so that producers get the new
+/// A stopping broker still serves this long after the leadership transfer, so that producers get the new
 /// leaders in a response. After a closed connection, librdkafka needs up to a second to find them.
 const REDIRECTING: Duration = Duration::from_millis(200);
 /// Longest time for each of the two steps of a stop that must go on.
 const FORCED_STEP: Duration = Duration::from_millis(500);
 
-/// Returns shortly after the controller lets this broker go. The hand-overs get half of `shutdown.timeout.ms`,
+/// Returns shortly after the controller lets this broker go. The leadership transfers get half of `shutdown.timeout.ms`,
 /// or the time until `impatient` is ready. Clients must be served meanwhile: they learn the new leaders from this
 /// broker, too.
 pub async fn leave(broker: &Broker, epoch: i64, impatient: impl Future<Output = ()>) {
-    let patience =
+    let time_limit =
         Duration::from_millis(broker.config().node.shutdown_timeout_ms.max(0) as u64 / 2);
     let has_others = |image: &MetadataImage| {
         let mut others = image.brokers().values().filter(|it| it.id != broker.id);
@@ -36,27 +36,27 @@ pub async fn leave(broker: &Broker, epoch: i64, impatient: impl Future<Output = 
     if broker.metadata.image().brokers().len() > 1 {
         broker.replicas.begin_stop();
     }
-    let deadline = Instant::now() + patience;
-    let handing_over = async {
+    let deadline = Instant::now() + time_limit;
+    let transferring = async {
         *broker.membership.leaving.lock().await = true;
         broker.controller.quorum().on_stopping();
-        broker.controller.quorum().hand_over().await;
+        broker.controller.quorum().transfer_leadership().await;
         let has_others = has_others(&broker.metadata.image());
         if has_others {
-            until_released(broker, epoch, Wish::Stop).await;
+            until_released(broker, epoch, HeartbeatIntent::Stop).await;
         }
         has_others
     };
     let outcome = tokio::select! {
         biased;
-        has_others = handing_over => if has_others { Outcome::HandedOver } else { Outcome::Alone },
+        has_others = transferring => if has_others { Outcome::Transferred } else { Outcome::Alone },
         () = no_controller(broker) => Outcome::NoController,
         () = sleep_until(deadline) => Outcome::Forced("half of shutdown.timeout.ms has passed"),
         () = impatient => Outcome::Forced("received a second signal"),
     };
     match outcome {
         Outcome::Alone => {}
-        Outcome::HandedOver => report_offline_partitions(broker),
+        Outcome::Transferred => report_offline_partitions(broker),
         Outcome::NoController => {
             warn!(
                 "stopping before other brokers have taken over all partitions: the cluster has no active controller"
@@ -69,7 +69,7 @@ pub async fn leave(broker: &Broker, epoch: i64, impatient: impl Future<Output = 
     }
     let has_losses = report_uncopied(broker);
     // The event of a loss needs that time, too, to reach other nodes.
-    if outcome == Outcome::HandedOver || has_losses {
+    if outcome == Outcome::Transferred || has_losses {
         sleep(REDIRECTING).await;
     }
 }
@@ -78,15 +78,15 @@ pub async fn leave(broker: &Broker, epoch: i64, impatient: impl Future<Output = 
 enum Outcome {
     /// No other broker could take over.
     Alone,
-    HandedOver,
+    Transferred,
     NoController,
     Forced(&'static str),
 }
 
-async fn until_released(broker: &Broker, epoch: i64, wish: Wish) {
+async fn until_released(broker: &Broker, epoch: i64, intent: HeartbeatIntent) {
     loop {
         let offset = broker.metadata.image().offset();
-        match heartbeat(broker, epoch, wish).await {
+        match heartbeat(broker, epoch, intent).await {
             Ok(beat) if beat.should_shut_down => break,
             Err(error) if is_replaced(&error) => break,
             _ => {
@@ -102,8 +102,8 @@ async fn until_released(broker: &Broker, epoch: i64, wish: Wish) {
 async fn force(broker: &Broker, epoch: i64) {
     broker.replicas.force_stop();
     broker.replication.isr_changes.review();
-    for wish in [Wish::Stop, Wish::StopNow] {
-        let released = until_released(broker, epoch, wish);
+    for intent in [HeartbeatIntent::Stop, HeartbeatIntent::StopNow] {
+        let released = until_released(broker, epoch, intent);
         if timeout(FORCED_STEP, released).await.is_ok() {
             return;
         }

@@ -103,7 +103,7 @@ async fn become_unfenced(broker: &Broker, epoch: i64) -> bool {
     loop {
         // If one batch has this registration and the one that replaces it, no metadata is applied.
         let _ = timeout(interval(broker), broker.catch_up()).await;
-        match heartbeat(broker, epoch, Wish::Run).await {
+        match heartbeat(broker, epoch, HeartbeatIntent::Run).await {
             Ok(beat) if !beat.is_fenced => return true,
             Err(error) if is_replaced(&error) => return false,
             _ => sleep(RETRY_AFTER).await,
@@ -192,7 +192,7 @@ pub async fn keep_alive(broker: Arc<Broker>, epoch: i64, stop: CancellationToken
             return;
         }
         reported = broker.metadata.image().offset();
-        let beat = heartbeat(&broker, epoch, Wish::Run).await;
+        let beat = heartbeat(&broker, epoch, HeartbeatIntent::Run).await;
         drop(is_leaving);
         match &beat {
             Ok(beat) if beat.is_fenced && !fenced && beat.wanted_fence => {
@@ -266,9 +266,9 @@ fn is_awaited(broker: &Broker, image: &MetadataImage, reported: Offset) -> bool 
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum HeartbeatIntent {
     Run,
-    /// To stop after all hand-overs.
+    /// To stop after all leadership transfers.
     Stop,
     /// To be replaced like a broker that has failed.
     StopNow,
@@ -290,17 +290,21 @@ async fn renew_session(broker: &Broker, until: Mono) {
 }
 
 /// Sends one heartbeat. Its timeout leaves time for another one before the session expires.
-pub(super) async fn heartbeat(broker: &Broker, epoch: i64, wish: Wish) -> Result<Beat, ApiError> {
+pub(super) async fn heartbeat(
+    broker: &Broker,
+    epoch: i64,
+    intent: HeartbeatIntent,
+) -> Result<Beat, ApiError> {
     let image = broker.metadata.image();
     let quorum = broker.controller.quorum();
-    let wanted_fence = wish == Wish::StopNow || quorum.is_unreachable();
+    let wanted_fence = intent == HeartbeatIntent::StopNow || quorum.is_unreachable();
     let request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(broker.id))
         .with_broker_epoch(epoch)
         .with_current_metadata_offset(image.offset())
         .with_offline_log_dirs(directories::failed(&broker.replicas, &image))
         .with_want_fence(wanted_fence)
-        .with_want_shut_down(wish != Wish::Run);
+        .with_want_shut_down(intent != HeartbeatIntent::Run);
     // If this node is the controller, its successor counts the session from the last contact with the
     // voters.
     let session = session_timeout(broker).saturating_sub(quorum.since_confirmation());

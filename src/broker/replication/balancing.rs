@@ -25,7 +25,7 @@ use klamm_protocol::peer::Purpose;
 const INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// Longest wait for the sizes of a node.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of nodes that are asked at the same time.
 const AT_ONCE: usize = 8;
 /// The first version of DescribeLogDirs with the free space.
@@ -103,7 +103,7 @@ async fn share(broker: &Arc<Broker>) -> Result<(), String> {
     let image = Arc::clone(&broker.metadata.image());
     let ids: Vec<BrokerId> = image.staying_brokers().map(|it| it.id).collect();
     let mut answers = stream::iter(ids)
-        .map(|id| async move { (id, timeout(PATIENCE, usage(broker, id)).await) })
+        .map(|id| async move { (id, timeout(TIMEOUT, usage(broker, id)).await) })
         .buffer_unordered(AT_ONCE);
     let (mut sizes, mut rooms) = (HashMap::new(), BTreeMap::new());
     while let Some((id, answer)) = answers.next().await {

@@ -15,7 +15,7 @@ use klamm_protocol::replicas::ReportReplicasRequest;
 /// Interval for looking at the disks, and for repeating a failed report.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Longest wait for the controller.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// Names the replicas that may have lost records, so that they are not elected. Returns when the
@@ -100,6 +100,6 @@ fn is_empty(report: &ReportReplicasRequest) -> bool {
 
 /// Returns whether the controller has accepted the report.
 async fn send(broker: &Broker, report: ReportReplicasRequest) -> bool {
-    let answer = timeout(PATIENCE, broker.controller.report_replicas(report)).await;
+    let answer = timeout(TIMEOUT, broker.controller.report_replicas(report)).await;
     matches!(answer, Ok(Ok(response)) if response.error_code == 0)
 }

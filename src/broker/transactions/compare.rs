@@ -20,9 +20,9 @@ use klamm_protocol::peer::VERSION;
 use klamm_storage::Log;
 
 /// Longest wait for the shards of this node. Later responses on the connection wait as well.
-const SHARD_PATIENCE: Duration = Duration::from_secs(1);
+const SHARD_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait for another node.
-const NODE_PATIENCE: Duration = Duration::from_secs(2);
+const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Broker {
     /// Sends the request to the coordinator before this returns. If the coordinator has loaded the id
@@ -87,7 +87,7 @@ impl Broker {
             let connection = self.peers.connection(node, Purpose::Requests).await;
             connection.ok()?.send_version(request, VERSION).await.ok()
         };
-        timeout(NODE_PATIENCE, asking).await.ok()?
+        timeout(NODE_TIMEOUT, asking).await.ok()?
     }
 
     pub async fn compare_transactions_here(
@@ -102,7 +102,7 @@ impl Broker {
             response.epochs = search.await;
         }
         if !request.open.is_empty() {
-            let answers = timeout(SHARD_PATIENCE, self.ask_shards(request)).await;
+            let answers = timeout(SHARD_TIMEOUT, self.ask_shards(request)).await;
             for (shard, known) in answers.unwrap_or_default() {
                 response.shards.push(shard);
                 response.known.extend(known.into_iter().map(|it| it as i32));

@@ -35,7 +35,7 @@ const QUIET: Duration = Duration::from_secs(1);
 /// Transactions in one question.
 const AT_ONCE: usize = 1000;
 /// Longest wait for the commit of an abort marker. The next search repeats a lost one.
-const COMMIT_PATIENCE: Duration = Duration::from_secs(1);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A transaction in a partition. Every further record makes it another value.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -213,11 +213,7 @@ impl Broker {
             transaction_version: 0,
             result: TransactionResult::Abort,
         };
-        let written = timeout(
-            COMMIT_PATIENCE,
-            self.write_marker_here(partition, None, end),
-        )
-        .await;
+        let written = timeout(COMMIT_TIMEOUT, self.write_marker_here(partition, None, end)).await;
         if !matches!(written, Ok(Err(_))) {
             warn!(
                 %partition, producer_id = producer.id, first_offset,

@@ -51,7 +51,7 @@ pub struct Why {
 }
 
 #[derive(Serialize)]
-struct Answer {
+struct Output {
     principal: String,
     groups: Vec<String>,
     operation: &'static str,
@@ -92,7 +92,7 @@ impl Why {
         let fitting = resources
             .iter()
             .filter(|one| exists(self.operation, one.kind));
-        let answers: Vec<Answer> = fitting
+        let answers: Vec<Output> = fitting
             .map(|resource| self.answer(authorizer.as_ref(), resource))
             .collect();
         if answers.is_empty() {
@@ -170,7 +170,7 @@ impl Why {
         &self,
         authorizer: Option<&(Authorizer, Settings)>,
         resource: &AclResource,
-    ) -> Answer {
+    ) -> Output {
         // No user has the empty name.
         let user = Principal::user(self.user.strip_prefix(USER).unwrap_or(""));
         let groups = match authorizer {
@@ -200,7 +200,7 @@ impl Why {
             Some(Rule::Acl(acl)) => Some(Row::from(&**acl)),
             _ => None,
         };
-        Answer {
+        Output {
             principal: self.user.clone(),
             groups: groups.names().map(str::to_owned).collect(),
             operation: self.operation.name(),

@@ -21,7 +21,7 @@ use klamm_client::words::{list, plural, size, span};
 use klamm_protocol::backup::{Action, Outcome};
 use klamm_protocol::bucket::is_late;
 use klamm_tier::format::names::Check;
-use klamm_tier::restore::{self, Wish};
+use klamm_tier::restore::{self, RestoreOptions};
 
 /// The most partitions that an error lists.
 const MAX_LISTED: usize = 20;
@@ -183,11 +183,12 @@ impl Verify {
         const STEP: &str = "Reading the backup";
         let (report, state) = match self.direct.open()? {
             Some(objects) => {
-                let wish = Wish::at(self.at, Clock::system().wall_ms()).map_err(failed)?;
+                let options =
+                    RestoreOptions::at(self.at, Clock::system().wall_ms()).map_err(failed)?;
                 let bar = progress_bar(STEP);
                 let verifying = restore::verify(
                     objects.clone(),
-                    wish,
+                    options,
                     Arc::new(|| i64::MAX),
                     on_progress(&bar),
                 );

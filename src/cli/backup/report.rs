@@ -189,7 +189,7 @@ impl Report {
                 .map(|it| it.name.to_string())
                 .collect(),
             at: plan.at,
-            is_verified: plan.wish.accepts_missing,
+            is_verified: plan.options.accepts_missing,
             lowered_offsets: 0,
             damaged_snapshots: basis.damaged.clone(),
             missing_objects: missing.collect(),

@@ -16,7 +16,7 @@ use klamm_base::ids::TimestampMs;
 use klamm_base::time::Clock;
 use klamm_client::times::shown;
 use klamm_client::words::{plural, size};
-use klamm_tier::restore::{self, Plan, RestoreError, Target, Wish};
+use klamm_tier::restore::{self, Plan, RestoreError, RestoreOptions, Target};
 use klamm_tier::store::Objects;
 
 /// The most missing objects that an error lists.
@@ -77,13 +77,13 @@ pub struct Choice {
 }
 
 impl Choice {
-    pub fn wish(&self, config: &BrokerConfig) -> Result<Wish> {
-        Ok(Wish {
+    pub fn options(&self, config: &BrokerConfig) -> Result<RestoreOptions> {
+        Ok(RestoreOptions {
             is_latest: self.latest,
             topics: self.topics.clone(),
             registry_topic: Some(config.http.registry_topic.clone()),
             accepts_missing: self.accept_missing,
-            ..Wish::at(self.at, Clock::system().wall_ms()).map_err(failed)?
+            ..RestoreOptions::at(self.at, Clock::system().wall_ms()).map_err(failed)?
         })
     }
 }
@@ -116,9 +116,9 @@ impl Restore {
             checked => checked.map_err(failed)?,
         };
         let (objects, config) = access::open(&url, self.config.as_deref(), &self.set)?;
-        let wish = self.choice.wish(&config)?;
-        let continued = interrupted.filter(|_| wish.at.is_none() && !wish.is_latest);
-        let plan = Arc::new(plan(&objects, wish, continued).await?);
+        let options = self.choice.options(&config)?;
+        let continued = interrupted.filter(|_| options.at.is_none() && !options.is_latest);
+        let plan = Arc::new(plan(&objects, options, continued).await?);
         let contents = restore::list(objects.clone(), None).await.map_err(failed)?;
         let mut report = Report::of(&plan, &contents.into(), &url);
         let mut checked = check_complete(&plan);
@@ -142,25 +142,29 @@ impl Restore {
 }
 
 /// Continues the restore of the time `interrupted`, as long as the bucket has all of it.
-pub async fn plan(objects: &Objects, wish: Wish, interrupted: Option<TimestampMs>) -> Result<Plan> {
-    let read = async |wish: Wish| {
+pub async fn plan(
+    objects: &Objects,
+    options: RestoreOptions,
+    interrupted: Option<TimestampMs>,
+) -> Result<Plan> {
+    let read = async |options: RestoreOptions| {
         let bar = progress_bar("Reading the bucket");
         with_reports(
             &bar,
             Some(objects),
-            restore::plan(objects.clone(), wish, on_progress(&bar)),
+            restore::plan(objects.clone(), options, on_progress(&bar)),
         )
         .await
     };
     if let Some(at) = interrupted {
-        match read(Wish {
+        match read(RestoreOptions {
             at: Some(at),
-            ..wish.clone()
+            ..options.clone()
         })
         .await
         {
             Ok(plan)
-                if wish.accepts_missing
+                if options.accepts_missing
                     || plan.partitions.iter().all(|it| it.missing.is_empty()) =>
             {
                 note(format!(
@@ -173,7 +177,7 @@ pub async fn plan(objects: &Objects, wish: Wish, interrupted: Option<TimestampMs
             Err(error) => return Err(failed(error)),
         }
     }
-    read(wish).await.map_err(failed)
+    read(options).await.map_err(failed)
 }
 
 pub async fn write(objects: Objects, plan: Arc<Plan>, target: Target) -> Result<restore::Restored> {
@@ -204,7 +208,7 @@ pub fn check_complete(plan: &Plan) -> Result {
         objects.map(|object| format!("{}: {object}", partition.name))
     });
     let mut items: Vec<String> = missing.collect();
-    if items.is_empty() || plan.wish.accepts_missing {
+    if items.is_empty() || plan.options.accepts_missing {
         return Ok(());
     }
     if items.len() > MAX_LISTED {

@@ -15,7 +15,7 @@ use klamm_client::cluster::Topics;
 pub struct Info {}
 
 #[derive(Serialize)]
-struct Answer {
+struct Output {
     cluster_id: Option<String>,
     controller: Option<i32>,
     brokers: usize,
@@ -33,7 +33,7 @@ impl Info {
         client.add_reassignments(&mut metadata).await;
         let versions = client.any().await?.versions().clone();
         let partitions = || metadata.topics.values().flat_map(|topic| &topic.partitions);
-        let answer = Answer {
+        let answer = Output {
             cluster_id: metadata.cluster_id.clone(),
             controller: super::brokers::active_controller(client, &metadata).await,
             brokers: metadata.brokers.len(),

@@ -19,7 +19,7 @@ use klamm_client::times;
 pub struct Quorum {}
 
 #[derive(Serialize)]
-struct Answer {
+struct Output {
     leader: i32,
     leader_epoch: i32,
     high_watermark: Offset,
@@ -50,7 +50,7 @@ pub async fn described_quorum(client: &Client) -> Result<Described> {
     described.ok_or_else(|| CliError::failed("the broker did not describe the metadata quorum"))
 }
 
-fn answer(partition: Described) -> Answer {
+fn answer(partition: Described) -> Output {
     let leader = partition.leader_id.0;
     let voters = partition.current_voters.iter();
     let end = voters
@@ -79,7 +79,7 @@ fn answer(partition: Described) -> Answer {
         .observers
         .iter()
         .map(|state| row(state, "observer"));
-    Answer {
+    Output {
         leader,
         leader_epoch: partition.leader_epoch,
         high_watermark: partition.high_watermark,
@@ -87,7 +87,7 @@ fn answer(partition: Described) -> Answer {
     }
 }
 
-fn text(answer: &Answer) -> String {
+fn text(answer: &Output) -> String {
     let now = Clock::system().wall_ms();
     let mut table = Table::new(&[
         ">NODE",
@@ -107,7 +107,7 @@ fn text(answer: &Answer) -> String {
             or_dash(row.last_caught_up_timestamp.map(|at| times::ago(at, now))),
         ]);
     }
-    let Answer {
+    let Output {
         leader,
         leader_epoch,
         high_watermark,

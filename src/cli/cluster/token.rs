@@ -39,7 +39,7 @@ pub struct Token {
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Answer {
+struct Output {
     /// The address of this node for others.
     address: String,
     /// Left out if it was written to a file.
@@ -169,7 +169,7 @@ fn answer(
     secret: &str,
     file: Option<&Path>,
     security: Security,
-) -> Answer {
+) -> Output {
     let is_local = is_loopback(&address.host);
     let serve = match security {
         Security::None => "klamm serve",
@@ -190,7 +190,7 @@ fn answer(
         Security::Configured => String::new(),
         Security::None | Security::Created => " --listen 0.0.0.0:9092".into(),
     };
-    Answer {
+    Output {
         address: address.to_string(),
         secret: file.is_none().then(|| secret.to_owned()),
         command: format!("{serve} {join}{place}"),

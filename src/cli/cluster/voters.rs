@@ -16,7 +16,7 @@ use klamm_client::words::list;
 /// Pause between two looks at the voters.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Longest time to wait for the new voters.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Args)]
 #[command(
@@ -147,7 +147,7 @@ impl Target {
 async fn decide(client: &Client, node: BrokerId, voting: Voting) -> Result<Vec<BrokerId>> {
     let deciding = || client.alter_voter(node, voting, false);
     let expected = client.retrying(deciding).await?.voters;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let voters = client.voters().await?;
         // The cluster may choose the other voters differently.

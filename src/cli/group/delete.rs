@@ -19,7 +19,7 @@ use klamm_client::name::NameOrPattern;
 use klamm_network::connection::ClientError;
 
 /// A group whose coordinator does not answer in this time cannot be deleted either.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
 #[command(
@@ -68,7 +68,7 @@ impl Delete {
             note("There are no groups.");
         }
         for group in &groups {
-            if let Ok(Some(warning)) = timeout(PATIENCE, dropped_jobs(client, group)).await {
+            if let Ok(Some(warning)) = timeout(TIMEOUT, dropped_jobs(client, group)).await {
                 confirm_warning(&warning, "Delete the group?", yes).await?;
             }
         }

@@ -18,7 +18,7 @@ use klamm_client::registry::{
 };
 
 /// After this time, the difference is still right, but may be longer than necessary.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(
@@ -243,7 +243,7 @@ fn of_version(stored: &Stored, text: &str) -> Side {
 
 fn unified([old, new]: &Pair) -> String {
     let mut config = TextDiff::configure();
-    let diff = config.timeout(PATIENCE).diff_lines(&old.text, &new.text);
+    let diff = config.timeout(TIMEOUT).diff_lines(&old.text, &new.text);
     let (old_name, new_name) = (escaped(&old.name), escaped(&new.name));
     diff.unified_diff().header(&old_name, &new_name).to_string()
 }

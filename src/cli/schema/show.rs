@@ -37,7 +37,7 @@ pub struct Show {
 }
 
 #[derive(Serialize)]
-struct Answer<'a> {
+struct Output<'a> {
     subject: Option<&'a str>,
     version: Option<i32>,
     id: i32,
@@ -71,7 +71,7 @@ impl Show {
             let example = registry.parse(&subject, &schema).await?.example();
             return output::print(&format!("{}\n", visible::json(&example)));
         }
-        let answer = Answer {
+        let answer = Output {
             subject: version.map(|_| &*subject),
             version,
             id,
@@ -86,8 +86,8 @@ impl Show {
     }
 }
 
-fn describe(answer: &Answer<'_>) {
-    let Answer { id, format, .. } = answer;
+fn describe(answer: &Output<'_>) {
+    let Output { id, format, .. } = answer;
     note(escaped(&match answer.subject.zip(answer.version) {
         Some((subject, version)) => format!("Version {version} of {subject}: id {id}, {format}."),
         None => format!("Id {id}, {format}."),

@@ -15,7 +15,7 @@ use klamm_base::config::def::bucket::URL;
 use klamm_base::config::{BrokerConfig, Inputs};
 use klamm_client::bucket::Contents;
 use klamm_client::times::shown;
-use klamm_tier::restore::{Plan, Wish};
+use klamm_tier::restore::{Plan, RestoreOptions};
 use klamm_tier::store::Objects;
 
 /// Removes the other settings, except those on the command line.
@@ -45,11 +45,11 @@ impl Copy {
     pub async fn plan(url: &str, choice: &Choice, config: &BrokerConfig) -> Result<Self> {
         let url = parse_url(url)?;
         let objects = access::objects(&url, config)?;
-        let wish = Wish {
+        let options = RestoreOptions {
             is_temporary: true,
-            ..choice.wish(config)?
+            ..choice.options(config)?
         };
-        let plan = restore::plan(&objects, wish, None).await?;
+        let plan = restore::plan(&objects, options, None).await?;
         restore::check_complete(&plan)?;
         Ok(Self {
             objects,

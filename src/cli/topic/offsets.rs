@@ -171,12 +171,12 @@ fn sum(rows: &[Row]) -> Option<i64> {
     counts.reduce(|a, b| a + b)
 }
 
-type Answer = Result<FoundOffset, klamm_base::ErrorCode>;
+type OffsetResult = Result<FoundOffset, klamm_base::ErrorCode>;
 
 fn row(
     partition: TopicPartition,
-    answers: Vec<Answer>,
-    found: impl FnOnce(&[Answer]) -> Found,
+    answers: Vec<OffsetResult>,
+    found: impl FnOnce(&[OffsetResult]) -> Found,
 ) -> Row {
     let refused = answers.iter().find_map(|answer| answer.err());
     Row {
@@ -188,7 +188,7 @@ fn row(
     }
 }
 
-fn range(answers: &[Answer]) -> Found {
+fn range(answers: &[OffsetResult]) -> Found {
     let offset = |at: usize| answers[at].ok().map(|found| found.offset);
     Found::Range {
         earliest: offset(0),
@@ -196,7 +196,7 @@ fn range(answers: &[Answer]) -> Found {
     }
 }
 
-fn at(answers: &[Answer]) -> Found {
+fn at(answers: &[OffsetResult]) -> Found {
     let found = answers[0].ok().filter(|found| found.offset >= 0);
     Found::At {
         offset: found.map(|f| f.offset),

@@ -54,7 +54,7 @@ fn name(text: &str) -> Result<String, String> {
 }
 
 #[derive(Serialize)]
-struct Answer {
+struct Output {
     name: String,
     /// Null if the user of the command has chosen it.
     password: Option<String>,
@@ -119,7 +119,7 @@ async fn set(
 ) -> Result {
     let (password, is_random) = new.choose(&name)?;
     set_password(client, &name, &password).await?;
-    let answer = Answer {
+    let answer = Output {
         name,
         password: is_random.then_some(password),
     };

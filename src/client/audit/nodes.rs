@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 impl NodeResponse for DescribeNodeResponse {
     const SUBJECT: &str = "the state of the nodes";
-    const PATIENCE: Duration = Duration::from_secs(5);
+    const TIMEOUT: Duration = Duration::from_secs(5);
 
     fn sender(&self) -> (&str, BrokerId) {
         (&self.cluster_id, self.node_id)

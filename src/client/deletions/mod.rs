@@ -31,7 +31,7 @@ use klamm_base::time::Clock;
 use klamm_network::connection::ClientError;
 
 /// Deletions make room in a cluster that is in trouble, so they must not wait long for a count.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Records that expire within this time count, too. It is the default pause between two checks of retention.
 const SOON_MS: i64 = 300_000;
 
@@ -79,7 +79,7 @@ impl Client {
 
     /// Says so if retention can delete a new record with this timestamp at once.
     pub async fn expiry_warning(&self, topic: &str, timestamp: TimestampMs) -> Option<String> {
-        let described = timeout(PATIENCE, self.describe_keys(&[topic], Some(&CONFIGS))).await;
+        let described = timeout(TIMEOUT, self.describe_keys(&[topic], Some(&CONFIGS))).await;
         let entries = described.ok()?.ok()?.remove(topic)?.ok()?;
         Retention::of(&entries).expiry_warning(topic, Clock::system().wall_ms() - timestamp)
     }
@@ -247,7 +247,7 @@ impl Client {
 }
 
 async fn in_time(counting: impl Future<Output = Result<Loss, ClientError>>) -> Loss {
-    match timeout(PATIENCE, counting).await {
+    match timeout(TIMEOUT, counting).await {
         Ok(Ok(loss)) => loss,
         Ok(Err(error)) => Loss::unknown(error.to_string()),
         Err(_) => Loss::unknown("the brokers did not answer in time".into()),

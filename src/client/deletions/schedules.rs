@@ -15,7 +15,7 @@ use klamm_base::ids::{Offset, TopicPartition};
 use klamm_network::connection::ClientError;
 
 /// The count of records must still be in time.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 const GROUPS_AT_ONCE: usize = 16;
 
 /// The offsets that a change concerns in each partition. `None` if they are unknown.
@@ -48,7 +48,7 @@ impl Client {
         if concerned.is_empty() {
             return Ok(Jobs::default());
         }
-        let groups = timeout(PATIENCE, self.all_share_offsets()).await;
+        let groups = timeout(TIMEOUT, self.all_share_offsets()).await;
         let groups = groups.map_err(|_| "the brokers did not answer in time".to_owned())?;
         Jobs::of(&groups.map_err(|error| error.to_string())?, concerned)
     }

@@ -21,7 +21,7 @@ use klamm_protocol::doctor::DeadLetterQueue;
 
 /// Older letters are taken to be known.
 const NEW_MS: i64 = 86_400_000;
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum decompressed size of a batch.
 const READ_BYTES: usize = 16 << 20;
 
@@ -36,7 +36,7 @@ impl Diagnosis {
             if !self.has_dead_letter_queues() {
                 return;
             }
-            let why = match timeout(PATIENCE, self.count_dead_letters(client)).await {
+            let why = match timeout(TIMEOUT, self.count_dead_letters(client)).await {
                 Ok(Ok(())) => return,
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "that takes too long for all groups together".into(),

@@ -25,7 +25,7 @@ use klamm_protocol::doctor::{DescribeProblemsRequest, DescribeProblemsResponse};
 impl NodeResponse for DescribeProblemsResponse {
     const SUBJECT: &str = "the list of problems";
     /// The node waits for its shards and for other nodes first.
-    const PATIENCE: Duration = Duration::from_secs(8);
+    const TIMEOUT: Duration = Duration::from_secs(8);
 
     fn sender(&self) -> (&str, BrokerId) {
         (&self.cluster_id, self.node_id)

@@ -16,7 +16,7 @@ use super::pace::Pace;
 use super::series::{Series, Window};
 
 /// Longest silence of a broker while responses are due.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection with its exchange and its timing.
 pub struct Lane {
@@ -55,11 +55,11 @@ pub fn drive(mut lanes: Vec<Lane>, window: Option<Window>, series: &mut [Series]
         if lanes.iter().all(|lane| lane.is_done(now, run.stop())) {
             return Ok(());
         }
-        if now > run.progress_at + PATIENCE && lanes.iter().any(Lane::is_waiting) {
+        if now > run.progress_at + TIMEOUT && lanes.iter().any(Lane::is_waiting) {
             let outstanding: u64 = lanes.iter().map(|lane| lane.connection.outstanding()).sum();
             return Err(BenchError::Timeout {
                 what: format!("a response to {outstanding} requests"),
-                waited: PATIENCE,
+                waited: TIMEOUT,
             });
         }
         wait(&lanes, now, run.stop(), &mut ready)?;

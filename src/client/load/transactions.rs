@@ -35,7 +35,7 @@ const TRANSACTION_VERSION: &str = "transaction.version";
 const BUMPING: (i16, i16, i16) = (2, 12, 5);
 const TIMEOUT_MS: i32 = 60_000;
 const RETRY_AFTER: Duration = Duration::from_millis(20);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR, NOT_ENOUGH_REPLICAS,
 /// CONCURRENT_TRANSACTIONS.
@@ -112,7 +112,7 @@ fn persistently<T>(api: ApiKey, mut ask: impl FnMut() -> Result<(i16, T)>) -> Re
     let start = Instant::now();
     loop {
         let (code, answer) = ask()?;
-        if !PASSING.contains(&code) || start.elapsed() > PATIENCE {
+        if !PASSING.contains(&code) || start.elapsed() > TIMEOUT {
             return refused(api, code, None).map(|()| answer);
         }
         std::thread::sleep(RETRY_AFTER);

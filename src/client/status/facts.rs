@@ -15,7 +15,7 @@ use crate::cluster::Topics;
 use crate::configs::{ConfigEntry, ConfigSource};
 use crate::log_dirs::{Dir, dirs_of};
 use crate::metadata::Broker;
-use crate::nodes::Answer;
+use crate::nodes::ProbeResponse;
 use crate::registered::Registered;
 use crate::{Client, ClusterMetadata};
 use klamm_base::ErrorCode;
@@ -28,7 +28,7 @@ use klamm_protocol::balance::{Action, BalanceRequest};
 use klamm_protocol::node_state::{DescribeNodeResponse, NodeConcern};
 
 /// Longest time to wait for details. The command must answer while parts of the cluster do not.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A voter that the leader has heard from within this time takes part in decisions.
 const RECENT_MS: TimestampMs = 3_000;
@@ -155,12 +155,12 @@ impl Facts {
         // Kafka lists only the brokers that have fetched recently.
         let lists_members = reports.iter().any(|report| report.runs);
         let (drained, leaving) = join(client.drained_nodes(), client.leaving_nodes()).await;
-        let of_side = |side| timeout(PATIENCE, throttles::collect(client, &metadata, side));
+        let of_side = |side| timeout(TIMEOUT, throttles::collect(client, &metadata, side));
         let (sending, receiving) = join(of_side(Side::Leader), of_side(Side::Follower)).await;
         let throttles = sending.into_iter().chain(receiving).flatten().collect();
-        let backup = timeout(PATIENCE, client.backup(false)).await;
+        let backup = timeout(TIMEOUT, client.backup(false)).await;
         // Last, because brokers answer in order: without a controller, the answer takes long.
-        let described = timeout(PATIENCE, client.describe_quorum()).await;
+        let described = timeout(TIMEOUT, client.describe_quorum()).await;
         let described = match described {
             // Kafka and older nodes do not report the missing right above.
             Ok(Err(error)) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
@@ -227,7 +227,7 @@ async fn move_rate(client: &Client, metadata: &ClusterMetadata) -> Option<MoveRa
         return None;
     }
     let request = BalanceRequest::of(Action::Describe);
-    let state = timeout(PATIENCE, client.balance(&request))
+    let state = timeout(TIMEOUT, client.balance(&request))
         .await
         .ok()?
         .ok()?;
@@ -296,9 +296,9 @@ impl Report {
     async fn of(client: &Client, id: BrokerId, node: &Registered, cluster: Option<&str>) -> Self {
         let (mut report, mut serves) = (Self::default(), !node.fenced);
         match client.describe_node(&node.broker.address).await {
-            Answer::Nothing => return report,
-            Answer::Broker => {}
-            Answer::Node(answer) => {
+            ProbeResponse::Nothing => return report,
+            ProbeResponse::Broker => {}
+            ProbeResponse::Node(answer) => {
                 let is_of_this_cluster = cluster.is_none_or(|id| *id == *answer.cluster_id);
                 if answer.node_id != id || !is_of_this_cluster {
                     report.stranger = Some(Stranger {
@@ -319,7 +319,7 @@ impl Report {
         report.answers = serves;
         if serves
             && node.roles != Roles::Controller
-            && let Ok(Ok(dirs)) = timeout(PATIENCE, dirs_of(client, id, None)).await
+            && let Ok(Ok(dirs)) = timeout(TIMEOUT, dirs_of(client, id, None)).await
         {
             report.is_cordoned = !dirs.is_empty() && dirs.iter().all(|dir| dir.cordoned);
             report.sizes = Some(dirs.iter().flat_map(Dir::replicas).collect());
@@ -335,8 +335,9 @@ pub async fn waiting_nodes(client: &Client) -> Option<Vec<DescribeNodeResponse>>
     let mut waiting = Vec::new();
     while let Some(answer) = asked.next().await {
         match answer {
-            Answer::Nothing | Answer::Node(DescribeNodeResponse { node_id: ..0, .. }) => {}
-            Answer::Node(node) if !node.has_joined => waiting.push(node),
+            ProbeResponse::Nothing
+            | ProbeResponse::Node(DescribeNodeResponse { node_id: ..0, .. }) => {}
+            ProbeResponse::Node(node) if !node.has_joined => waiting.push(node),
             _ => return None,
         }
     }

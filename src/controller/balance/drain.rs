@@ -46,7 +46,7 @@ impl Controller {
         for topic in draft.topics().iter_by_id() {
             for (index, partition) in topic.iter() {
                 if nodes.contains(&partition.leader) && !partition.successors().is_empty() {
-                    // A hand-over that only the drain has asked for ends here.
+                    // A leadership transfer that only the drain has asked for ends here.
                     let (scope, active) = (self.scope(&draft, topic), |id| draft.is_active(id));
                     records.extend(scope.change(index, partition, active, |builder| builder));
                 } else if nodes.contains(&partition.preferred_leader()) {

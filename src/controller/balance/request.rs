@@ -81,7 +81,7 @@ impl Controller {
                 continue;
             };
             let undone = match queued.stage() {
-                // The move leaves the queue. Its hand-over continues.
+                // The move leaves the queue. Its leadership transfer continues.
                 Stage::Waiting | Stage::HandingOver => None,
                 Stage::Copying => self.undo_move(draft, queued.topic, key.1, &planned.before),
                 Stage::Copied | Stage::Superseded => continue,

@@ -65,7 +65,7 @@ impl World {
             nodes: nodes.to_vec(),
             ..BalanceRequest::of(action)
         })
-        .inspect(|_| self.hand_over())
+        .inspect(|_| self.transfer_leadership())
     }
 
     fn unregister(&mut self, id: i32) {
@@ -78,7 +78,7 @@ impl World {
     fn look(&mut self) -> Vec<usize> {
         self.now = self.now + Duration::from_millis(200);
         self.settle();
-        self.hand_over();
+        self.transfer_leadership();
         let count = self.image.topic("t").map_or(0, |t| t.partitions.len());
         (0..count)
             .filter(|at| self.of(*at).is_reassigning())
@@ -108,7 +108,7 @@ impl World {
             .with_topics(vec![topic]);
         let decision = self.controller.alter_partition(&self.image, &request, 3);
         self.take(decision);
-        self.hand_over();
+        self.transfer_leadership();
         // The next leader confirms its flush.
         if self.of(index).leader != request.broker_id.0 {
             self.catch_up(index);

@@ -3,7 +3,7 @@
 
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
-use super::heartbeat_manager::{BrokerControlState, Wish};
+use super::heartbeat_manager::{BrokerControlState, RequestedState};
 use crate::Controller;
 use crate::decision::Decision;
 use klamm_base::metadata::MetadataImage;
@@ -30,7 +30,7 @@ impl Controller {
         if request.want_shut_down {
             self.voter_news.on_stop(id);
         }
-        let wish = Wish {
+        let requested = RequestedState {
             fence: request.want_fence,
             shut_down: request.want_shut_down,
             metadata_offset: request.current_metadata_offset,
@@ -43,7 +43,7 @@ impl Controller {
         };
         let (state, next) = self
             .heartbeats
-            .next_state(id, wish, broker.registered_at, leads);
+            .next_state(id, requested, broker.registered_at, leads);
         let mut records = Vec::new();
         if state != next {
             tracing::info!(broker = id, ?state, ?next, "changing the state of a broker");

@@ -50,7 +50,7 @@ impl BrokerControlState {
 
 /// The state that a broker requests in its heartbeat.
 #[derive(Clone, Copy, Debug)]
-pub struct Wish {
+pub struct RequestedState {
     pub fence: bool,
     pub shut_down: bool,
     pub metadata_offset: Offset,
@@ -259,7 +259,7 @@ impl BrokerHeartbeatManager {
     pub fn next_state(
         &self,
         id: BrokerId,
-        wish: Wish,
+        requested: RequestedState,
         registered_at: Offset,
         leads: impl FnOnce() -> bool,
     ) -> (BrokerControlState, BrokerControlState) {
@@ -267,19 +267,21 @@ impl BrokerHeartbeatManager {
         let Some(session) = self.sessions.get(&id) else {
             return (Fenced, Fenced);
         };
-        let is_caught_up = wish.metadata_offset >= registered_at.max(session.unfence_offset);
+        let is_caught_up = requested.metadata_offset >= registered_at.max(session.unfence_offset);
         match (session.fenced, session.controlled_shutdown_offset) {
-            (true, _) if wish.shut_down => (Fenced, ShutdownNow),
-            (true, _) if !wish.fence && is_caught_up => (Fenced, Unfenced),
+            (true, _) if requested.shut_down => (Fenced, ShutdownNow),
+            (true, _) if !requested.fence && is_caught_up => (Fenced, Unfenced),
             (true, _) => (Fenced, Fenced),
-            (false, None) => match (wish.fence, wish.shut_down) {
+            (false, None) => match (requested.fence, requested.shut_down) {
                 (true, true) => (Unfenced, ShutdownNow),
                 (true, false) => (Unfenced, Fenced),
                 (false, true) if leads() => (Unfenced, ControlledShutdown),
                 (false, true) => (Unfenced, ShutdownNow),
                 (false, false) => (Unfenced, Unfenced),
             },
-            (false, Some(_)) if wish.fence && wish.shut_down => (ControlledShutdown, ShutdownNow),
+            (false, Some(_)) if requested.fence && requested.shut_down => {
+                (ControlledShutdown, ShutdownNow)
+            }
             (false, Some(_)) if leads() => (ControlledShutdown, ControlledShutdown),
             (false, Some(offset)) if offset <= self.lowest_active_offset() => {
                 (ControlledShutdown, ShutdownNow)
@@ -372,15 +374,15 @@ mod tests {
             if state == ControlledShutdown {
                 m.begin_controlled_shutdown(1, 20);
             }
-            let wish = Wish {
+            let requested = RequestedState {
                 fence,
                 shut_down,
                 metadata_offset: offset,
             };
             assert_eq!(
-                m.next_state(1, wish, 10, || leads),
+                m.next_state(1, requested, 10, || leads),
                 (state, expected),
-                "{state:?} {wish:?} leads: {leads}"
+                "{state:?} {requested:?} leads: {leads}"
             );
         }
     }
@@ -392,15 +394,18 @@ mod tests {
         m.touch(2, false, 19, at(0));
         m.begin_controlled_shutdown(1, 20);
         m.begin_controlled_shutdown(1, 30);
-        let wish = Wish {
+        let requested = RequestedState {
             fence: false,
             shut_down: true,
             metadata_offset: 20,
         };
-        assert_eq!(m.next_state(1, wish, 0, || false).1, ControlledShutdown);
+        assert_eq!(
+            m.next_state(1, requested, 0, || false).1,
+            ControlledShutdown
+        );
         m.touch(2, false, 20, at(1));
         assert_eq!(
-            m.next_state(1, wish, 0, || false).1,
+            m.next_state(1, requested, 0, || false).1,
             ShutdownNow,
             "the first offset is kept"
         );
@@ -408,9 +413,9 @@ mod tests {
         assert_eq!(
             m.next_state(
                 1,
-                Wish {
+                RequestedState {
                     shut_down: false,
-                    ..wish
+                    ..requested
                 },
                 0,
                 || false

@@ -45,7 +45,7 @@ mod tests {
         beating: &[BrokerId],
         running: &[BrokerId],
     ) -> (Vec<BrokerId>, bool) {
-        let (begun, mut hands_over) = (world.now, false);
+        let (begun, mut transfers_leadership) = (world.now, false);
         while world.now.since(begun) < time {
             world.now = world.now + STEP;
             for id in beating {
@@ -53,14 +53,15 @@ mod tests {
             }
             let (controller, now) = (&mut world.controller, world.now);
             let last_request = if beating == [1] { begun } else { now };
-            hands_over |= controller.keep_sessions(now.since(last_request), || running.into(), now);
+            transfers_leadership |=
+                controller.keep_sessions(now.since(last_request), || running.into(), now);
             while world.controller.next_stale(now).is_some() {
                 let decision = world.controller.on_time(&world.image, now);
                 world.take(decision);
             }
         }
         let fenced = world.image.brokers().values().filter(|it| it.fenced);
-        (fenced.map(|it| it.id).collect(), hands_over)
+        (fenced.map(|it| it.id).collect(), transfers_leadership)
     }
 
     fn world() -> (World, Duration) {
@@ -71,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn controller_that_no_node_reaches_fences_only_silent_nodes_and_hands_over() {
+    fn controller_that_no_node_reaches_fences_only_silent_nodes_and_transfers_leadership() {
         let (mut world, session) = world();
         assert_eq!(pass(&mut world, session * 3, &[1], &[2]), (vec![3], true));
     }

@@ -188,11 +188,11 @@ mod tests {
         world.beat(2, false, false);
         assert!(news(&mut world).is_none());
         world.beat(2, false, true);
-        assert_eq!(news(&mut world).unwrap().patience(2).as_secs(), 300);
+        assert_eq!(news(&mut world).unwrap().timeout(2).as_secs(), 300);
         world.start(2, 77);
         let rules = news(&mut world).unwrap();
         assert_eq!(
-            (rules.patience(2).as_secs(), rules.voting(2)),
+            (rules.timeout(2).as_secs(), rules.voting(2)),
             (30, Voting::Never)
         );
         world.set(ResourceType::Broker, "", "cluster.voters", "5");

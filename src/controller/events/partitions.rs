@@ -21,7 +21,7 @@ enum What {
     Expanded(BrokerId),
     MoveEnded,
     /// The leader changes later, in a decision that has no client.
-    HandOver,
+    LeadershipTransfer,
     LeaderMoved,
     LeaderDrained,
     LeaderPreferred,
@@ -81,28 +81,28 @@ impl PartitionEvents {
         }
         if new.leader != old.leader {
             // A leader that has failed or stops leaves the ISR.
-            let is_handed_over =
+            let is_transfer =
                 old.successors().contains(&new.leader) && new.isr.contains(&old.leader);
             let what = match (new.has_leader(), change.recovering, moved) {
                 (false, _, _) => What::Leaderless,
                 (_, Some(true), _) => What::Unclean,
                 (_, _, Some(What::MoveEnded)) => What::LeaderMoved,
-                _ if is_handed_over && old.removing().contains(&old.leader) => What::LeaderMoved,
+                _ if is_transfer && old.removing().contains(&old.leader) => What::LeaderMoved,
                 _ if image.balance().is_drained(old.leader) && new.isr.contains(&old.leader) => {
                     What::LeaderDrained
                 }
-                _ if is_handed_over => What::LeaderPreferred,
+                _ if is_transfer => What::LeaderPreferred,
                 _ => What::Elected,
             };
             note(what, &[old.leader], &[new.leader]);
         }
-        // The other hand-overs have their events: a stop, a drain or a move.
+        // The other leadership transfers have their events: a stop, a drain or a move.
         let is_requested = new.successors() == [new.preferred_leader()]
             && image.is_active(new.leader)
             && !image.balance().is_drained(new.leader)
             && !new.is_reassigning();
         if is_requested && old.successors().is_empty() {
-            note(What::HandOver, &[new.leader], new.successors());
+            note(What::LeadershipTransfer, &[new.leader], new.successors());
         }
         let has_left = |id: &&BrokerId| !new.isr.contains(id) && new.replicas.contains(id);
         for id in old.isr.iter().filter(has_left) {
@@ -177,7 +177,7 @@ fn sentence(what: What, affected: &Affected, because: &str) -> (Kind, String) {
             Kind::MoveEnded,
             format!("The move of replicas{from}{to} ended, because the new replicas are in sync"),
         ),
-        What::HandOver => (
+        What::LeadershipTransfer => (
             Kind::HandOverBegun,
             format!("A hand-over{from}{to} began{because}"),
         ),

@@ -55,7 +55,7 @@ fn events<T>(
     events_if(true, world, decide)
 }
 
-fn hand_over(world: &mut World, successor: i32) -> Vec<String> {
+fn transfer_leadership(world: &mut World, successor: i32) -> Vec<String> {
     let request = world.proposal("t", 0, successor);
     events(world, |c, image| c.alter_partition(image, &request, 3))
 }
@@ -145,7 +145,7 @@ fn followers_and_moves_are_reported_with_their_nodes() {
         reassign(&mut world, None),
         reassign(&mut world, Some(&[3, 2])),
         set_isr(&mut world, &[1, 2, 3]),
-        hand_over(&mut world, 3),
+        transfer_leadership(&mut world, 3),
         set_isr(&mut world, &[1, 2, 3]),
         reassign(&mut world, Some(&[3])),
         set_isr(&mut world, &[3, 2]),

@@ -28,7 +28,7 @@ use klamm_base::time::Mono;
 use klamm_protocol::replicas::ReportedLog;
 
 /// Longest wait for reports that are not needed, counted from the first report.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct Comparisons {
@@ -66,7 +66,7 @@ impl Comparisons {
     ) {
         let new = || Reports {
             leader_epoch: log.leader_epoch,
-            patient_until: now + PATIENCE,
+            patient_until: now + TIMEOUT,
             logs: SmallVec::new(),
         };
         let reports = self
@@ -85,7 +85,7 @@ impl Comparisons {
         let known = known.map(|at| reports.logs.swap_remove(at));
         if known.is_none_or(|(_, epoch, _)| epoch != broker.epoch) {
             // Nodes that return together need a moment each.
-            reports.patient_until = now + PATIENCE;
+            reports.patient_until = now + TIMEOUT;
         }
         reports.logs.push((broker.id, broker.epoch, end));
         self.due = Some(now);

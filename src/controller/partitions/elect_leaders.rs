@@ -133,7 +133,7 @@ impl Controller {
                 records.push(record);
                 Ok(())
             }
-            // The hand-over was requested before.
+            // The leadership transfer was requested before.
             None if partition.successors().contains(&preferred) => Ok(()),
             None if election == Election::Preferred => Err(ApiError::new(
                 ErrorCode::PreferredLeaderNotAvailable,

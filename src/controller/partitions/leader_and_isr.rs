@@ -77,7 +77,7 @@ impl<'a> TopicScope<'a> {
     }
 
     pub fn leader_state(&self, partition: &PartitionRegistration) -> LeaderState {
-        if has_bug(Bug::EarlyHandOver) {
+        if has_bug(Bug::EarlyLeadershipTransfer) {
             return LeaderState::Replaceable;
         }
         match self.draft.broker(partition.leader) {
@@ -189,12 +189,12 @@ impl Controller {
             for (index, partition) in topic.iter().filter(|(_, p)| concerns(p)) {
                 let scope = scope.get_or_insert_with(|| self.scope(draft, topic));
                 let election = scope.election();
-                let hands_over = stop == Some(partition.leader)
+                let transfers_leadership = stop == Some(partition.leader)
                     && scope.leader_state(partition) != LeaderState::Replaceable;
                 let mut isr = partition.isr.clone();
-                isr.retain(|id| !leaves(*id) || (hands_over && *id == partition.leader));
+                isr.retain(|id| !leaves(*id) || (transfers_leadership && *id == partition.leader));
                 records.extend(scope.change(index, partition, active, |b| {
-                    let b = if hands_over {
+                    let b = if transfers_leadership {
                         b.leader_state(LeaderState::Stopping)
                     } else {
                         b

@@ -217,7 +217,7 @@ fn cancel(
         && adding.contains(&partition.leader)
         && scope.leader_state(partition) != LeaderState::Replaceable
     {
-        // The leader can go only after its hand-over, so the replicas move back.
+        // The leader can go only after its leadership transfer, so the replicas move back.
         return Ok(start(scope, index, partition, &replicas));
     }
     if unclean {

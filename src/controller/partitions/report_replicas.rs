@@ -115,8 +115,8 @@ impl Controller {
             scope.is_usable(partition, **id) && scope.can_append(index, partition, **id)
         };
         // A follower whose own fault has just ended is about to copy the records.
-        let patience = 2 * millis(self.config.replication.broker_session_timeout_ms);
-        let recovers = |id: &BrokerId| self.fitness.has_recovered_within(*id, patience, now);
+        let timeout = 2 * millis(self.config.replication.broker_session_timeout_ms);
+        let recovers = |id: &BrokerId| self.fitness.has_recovered_within(*id, timeout, now);
         let is_futile = partition.replicas.iter().filter(appends).count() < min_isr;
         if !stuck.is_empty() && (is_futile || stuck.iter().any(recovers)) {
             return None;

@@ -127,13 +127,13 @@ struct Ids {
 }
 
 impl Ids {
-    fn give(&mut self, dir: Uuid, wish: Option<BrokerId>) -> Result<VoterKey, QuorumError> {
+    fn give(&mut self, dir: Uuid, wanted_id: Option<BrokerId>) -> Result<VoterKey, QuorumError> {
         if let Some(known) = self.members.keys().find(|key| key.dir == dir) {
             return Ok(*known);
         }
         let highest = self.members.keys().map(|key| key.id).max();
         let next = highest.max(self.highest_broker).unwrap_or(0).checked_add(1);
-        let id = wish.or(next).ok_or_else(|| {
+        let id = wanted_id.or(next).ok_or_else(|| {
             QuorumError::Members("a node has the highest possible id, so set node.id".into())
         })?;
         let is_taken = |(key, is_alive): (&VoterKey, &bool)| key.id == id && *is_alive;
@@ -157,7 +157,11 @@ mod tests {
             members: [(key(1), true), (key(2), false)].into(),
             highest_broker: Some(4),
         };
-        let mut give = |dir, wish| ids.give(Uuid::from_u128(dir), wish).map(|key| key.id).ok();
+        let mut give = |dir, wanted_id| {
+            ids.give(Uuid::from_u128(dir), wanted_id)
+                .map(|key| key.id)
+                .ok()
+        };
         assert_eq!(give(70, None), Some(5));
         assert_eq!(give(71, None), Some(6));
         assert_eq!(give(70, None), Some(5), "the same directory");

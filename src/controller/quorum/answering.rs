@@ -35,9 +35,9 @@ impl Shared {
                 }
                 Request::Vote {
                     request,
-                    is_handed_over,
+                    is_transfer,
                 } => self
-                    .vote(from, request, is_handed_over)
+                    .vote(from, request, is_transfer)
                     .await
                     .map(Response::Voted),
                 Request::Snapshot(part) => {
@@ -191,14 +191,14 @@ impl Shared {
         &self,
         from: VoterKey,
         request: VoteRequest<VoterKey>,
-        is_handed_over: bool,
+        is_transfer: bool,
     ) -> Result<VoteResponse<VoterKey>, QuorumError> {
         // While the leader is heard, it relies on the votes of this node (its lease).
         let may_vote = {
             let (state, now) = (self.state.lock(), self.clock.mono());
             state.elections.may_vote(now) || state.elections.leader(now) == Some(from)
         };
-        if !is_handed_over && !may_vote {
+        if !is_transfer && !may_vote {
             let vote = self.raft.metrics().borrow().vote;
             return Ok(VoteResponse::new(vote, self.last(), false));
         }

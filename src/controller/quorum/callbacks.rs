@@ -36,7 +36,7 @@ pub async fn watch(shared: &Arc<Shared>, concerns: &Concerns) {
             let callbacks = check(shared, &witnesses, turn).await;
             // One check later, so that the broker has requested its fencing before.
             if apply(shared, concerns, &callbacks) == Verdict::Unreachable && was_unreachable {
-                port.hand_over_if_unreachable().await;
+                port.transfer_leadership_if_unreachable().await;
             }
         }
         let is_voter = voters.iter().any(|set| set.contains(&shared.key));

@@ -354,8 +354,8 @@ impl Elections {
 
     fn campaign(&mut self, now: Mono) -> Action {
         let first = self.timeouts.election;
-        let patience = (first * 2u32.pow(self.failures.min(8))).min(VOTE_TIMEOUT_MAX.max(first));
-        let until = now + patience + self.sync_time * SYNCS;
+        let timeout = (first * 2u32.pow(self.failures.min(8))).min(VOTE_TIMEOUT_MAX.max(first));
+        let until = now + timeout + self.sync_time * SYNCS;
         self.attempt = Attempt::Candidate { until };
         self.failures += 1;
         Action::RequestVotes
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn former_leader_cannot_hand_over() {
+    fn former_leader_cannot_transfer() {
         assert_eq!(node(1).take_lead(key(2), ms(1001)), None);
         assert!(node(1).take_lead(key(3), ms(1001)).is_some());
     }
@@ -554,7 +554,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_attempts_are_repeated_with_more_patience() {
+    fn failed_attempts_are_repeated_with_longer_timeouts() {
         let mut node = node(1);
         assert_eq!(next(&mut node), (2000, Some(Action::RequestPreVotes)));
         assert_eq!(next(&mut node), (2400, None), "no answers");

@@ -276,15 +276,15 @@ fn maintain_members(shared: &Arc<Shared>) {
         let changed = match shared.due_change() {
             Some(Change::Voters(voters, cause)) => shared.change_voters(voters, &cause).await,
             Some(Change::Remove(left)) => shared.change(ChangeMembers::RemoveNodes(left)).await,
-            Some(Change::HandOver(to)) if shared.may_hand_over() => {
+            Some(Change::LeadershipTransfer(to)) if shared.may_transfer() => {
                 tracing::info!(
                     node = to.id,
                     "handing the controller over: this node will stop voting"
                 );
                 let shared = shared.clone();
-                return QuorumPort { shared }.hand_over_to(to).await;
+                return QuorumPort { shared }.transfer_leadership_to(to).await;
             }
-            Some(Change::HandOver(_)) | None => return,
+            Some(Change::LeadershipTransfer(_)) | None => return,
         };
         if let Err(error) = changed {
             tracing::debug!(%error, "the members of the metadata quorum were not changed");

@@ -47,7 +47,7 @@ impl Links {
         to: BrokerId,
         purpose: Purpose,
         message: Vec<u8>,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Bytes, Undelivered> {
         let silent = || Undelivered::Late(to);
         match self {
@@ -60,7 +60,7 @@ impl Links {
                 let request = QuorumMessageRequest {
                     message: message.into(),
                 };
-                let answering = connection.send_within(&request, VERSION, patience);
+                let answering = connection.send_within(&request, VERSION, time_limit);
                 let answer = answering.await.map_err(undelivered)?;
                 match ErrorCode::try_from_code(answer.error_code) {
                     None => Ok(answer.message),
@@ -68,7 +68,7 @@ impl Links {
                 }
             }
             #[cfg(test)]
-            Self::Wires(wires) => tokio::time::timeout(patience, wires.send(to, message.into()))
+            Self::Wires(wires) => tokio::time::timeout(time_limit, wires.send(to, message.into()))
                 .await
                 .unwrap_or_else(|_| Err(silent())),
         }
@@ -84,9 +84,9 @@ impl Links {
     }
 
     /// Finds out whether the process of a member still runs.
-    pub async fn probe(&self, id: BrokerId, patience: Duration) -> Probe {
+    pub async fn probe(&self, id: BrokerId, time_limit: Duration) -> Probe {
         match self {
-            Self::Peers(peers) => peers.probe(id, patience).await,
+            Self::Peers(peers) => peers.probe(id, time_limit).await,
             #[cfg(test)]
             Self::Wires(wires) => wires.probe(id),
         }

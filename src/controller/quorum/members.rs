@@ -18,7 +18,7 @@ const LONGEST_LOOK: Duration = Duration::from_secs(1);
 /// Time for the members to answer a new leader.
 const SETTLING: Duration = Duration::from_secs(2);
 /// Time between two attempts to hand over. The cluster has no controller during an attempt.
-const HAND_OVER_PAUSE: Duration = Duration::from_secs(15);
+const TRANSFER_PAUSE: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemberView {
@@ -66,7 +66,7 @@ impl Rules {
     }
 
     /// The silence after which a voter is replaced.
-    pub fn patience(&self, id: BrokerId) -> Duration {
+    pub fn timeout(&self, id: BrokerId) -> Duration {
         match self.stopped.contains(&id) {
             true => self.timeout.saturating_mul(STOPPED_FACTOR),
             false => self.timeout,
@@ -89,7 +89,7 @@ pub struct Watch {
     silences: BTreeMap<VoterKey, Duration>,
     last_look: Option<Mono>,
     watched_for: Duration,
-    next_hand_over: Mono,
+    next_transfer: Mono,
 }
 
 impl Watch {
@@ -99,7 +99,7 @@ impl Watch {
             silences: BTreeMap::new(),
             last_look: None,
             watched_for: Duration::ZERO,
-            next_hand_over: Mono::ZERO,
+            next_transfer: Mono::ZERO,
         }
     }
 
@@ -129,10 +129,10 @@ impl Watch {
     }
 
     /// Whether the leader may try to hand over now. Counts the attempt.
-    pub fn may_hand_over(&mut self, now: Mono) -> bool {
-        let is_due = now >= self.next_hand_over;
+    pub fn may_transfer(&mut self, now: Mono) -> bool {
+        let is_due = now >= self.next_transfer;
         if is_due {
-            self.next_hand_over = now + HAND_OVER_PAUSE;
+            self.next_transfer = now + TRANSFER_PAUSE;
         }
         is_due
     }
@@ -180,9 +180,9 @@ mod tests {
     }
 
     #[test]
-    fn failed_hand_over_is_not_repeated_at_once() {
+    fn failed_transfer_is_not_repeated_at_once() {
         let mut watch = Watch::new(rules().into());
-        let attempts = [0, 3000, 15_000].map(|ms| watch.may_hand_over(Mono::from_millis(ms)));
+        let attempts = [0, 3000, 15_000].map(|ms| watch.may_transfer(Mono::from_millis(ms)));
         assert_eq!(attempts, [true, false, true]);
     }
 

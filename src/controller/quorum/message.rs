@@ -29,7 +29,7 @@ pub enum Request {
     Vote {
         request: VoteRequest<VoterKey>,
         /// The leader has asked the sender to take the lead.
-        is_handed_over: bool,
+        is_transfer: bool,
     },
     /// A part of a snapshot file.
     Snapshot(SnapshotPart),
@@ -219,12 +219,12 @@ impl Envelope<Request> {
             }
             Request::Vote {
                 request,
-                is_handed_over,
+                is_transfer,
             } => {
                 out.push(kind::VOTE);
                 write_vote(&mut out, &request.vote);
                 write_optional_id(&mut out, request.last_log_id.as_ref());
-                WireWriter::new(&mut out).bool(*is_handed_over);
+                WireWriter::new(&mut out).bool(*is_transfer);
             }
             Request::Snapshot(part) => {
                 out.push(kind::SNAPSHOT);
@@ -279,7 +279,7 @@ impl Envelope<Request> {
                         vote: read_vote(r)?,
                         last_log_id: r.option(read_log_id)?,
                     },
-                    is_handed_over: r.bool()?,
+                    is_transfer: r.bool()?,
                 },
                 kind::SNAPSHOT => Request::Snapshot(SnapshotPart {
                     vote: read_vote(r)?,

@@ -34,7 +34,7 @@ pub const SNAPSHOT_PART: usize = 256 << 10;
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// Longest time for a response to an append, on the slowest link. openraft waits a minute.
-const LONGEST_PATIENCE: Duration = Duration::from_secs(50);
+const MAX_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Sends messages as one member.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ pub struct Sender {
 
 impl Sender {
     /// Time for a response on a fast link. Votes and snapshots wait for several syncs of the receiver.
-    fn patience(&self, request: &Request) -> Duration {
+    fn timeout(&self, request: &Request) -> Duration {
         let least = match request {
             Request::Vote { .. } => Duration::from_secs(5),
             Request::Snapshot(_) => Duration::from_secs(30),
@@ -56,15 +56,15 @@ impl Sender {
     }
 
     pub async fn send(&self, to: VoterKey, message: Request) -> Result<Response, Undelivered> {
-        let patience = self.patience(&message);
-        self.send_within(to, message, patience).await
+        let timeout = self.timeout(&message);
+        self.send_within(to, message, timeout).await
     }
 
     async fn send_within(
         &self,
         to: VoterKey,
         message: Request,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Response, Undelivered> {
         // An append may wait for the disk of the receiver. Heartbeats must not wait behind it.
         let purpose = match message {
@@ -76,7 +76,7 @@ impl Sender {
         };
         let from = self.own;
         let bytes = Envelope { from, to, message }.encode();
-        let answer = self.links.send(to.id, purpose, bytes, patience).await?;
+        let answer = self.links.send(to.id, purpose, bytes, timeout).await?;
         let answer = Envelope::<Response>::decode(&answer).map_err(|e| {
             Undelivered::Failed(format!("the response of {to} cannot be read: {e}"))
         })?;
@@ -97,7 +97,7 @@ pub struct Network {
     pub disk: Arc<dyn Disk>,
     pub disks: Arc<DiskWatch>,
     /// The term in which this node leads at the request of the last leader.
-    pub handed_over: Arc<AtomicU64>,
+    pub transferred: Arc<AtomicU64>,
 }
 
 /// The way to one member.
@@ -106,8 +106,8 @@ pub struct Member {
     sender: Sender,
     disk: Arc<dyn Disk>,
     disks: Arc<DiskWatch>,
-    handed_over: Arc<AtomicU64>,
-    /// The patience that the link and the disk of this member have needed lately.
+    transferred: Arc<AtomicU64>,
+    /// The timeout that the link and the disk of this member have needed lately.
     needed: Duration,
 }
 
@@ -131,7 +131,7 @@ impl RaftNetworkFactory<Meta> for Network {
             sender: self.sender.clone(),
             disk: self.disk.clone(),
             disks: self.disks.clone(),
-            handed_over: self.handed_over.clone(),
+            transferred: self.transferred.clone(),
             needed: Duration::ZERO,
         }
     }
@@ -142,13 +142,13 @@ impl Member {
     /// was always long would keep a broken connection for too long.
     async fn ask(&mut self, message: Request) -> Result<Response, Unreachable> {
         // The disk of the receiver is probably as slow as this one. A vote needs two syncs.
-        let least = self.sender.patience(&message) + self.disks.sync_time() * 3;
-        let patience = least.max(self.needed).min(LONGEST_PATIENCE);
+        let least = self.sender.timeout(&message) + self.disks.sync_time() * 3;
+        let timeout = least.max(self.needed).min(MAX_TIMEOUT);
         let sent = Instant::now();
-        let answer = self.sender.send_within(self.to, message, patience).await;
+        let answer = self.sender.send_within(self.to, message, timeout).await;
         match &answer {
             Ok(_) => self.needed = sent.elapsed() * 2,
-            Err(Undelivered::Late(_)) => self.needed = patience * 2,
+            Err(Undelivered::Late(_)) => self.needed = timeout * 2,
             Err(Undelivered::Failed(_)) => {}
         }
         answer.map_err(|e| Unreachable::new(&e))
@@ -204,9 +204,9 @@ impl RaftNetwork<Meta> for Member {
         request: VoteRequest<VoterKey>,
         _option: RPCOption,
     ) -> Result<VoteResponse<VoterKey>, RpcError> {
-        let handed_over = self.handed_over.load(Ordering::Relaxed);
+        let transferred = self.transferred.load(Ordering::Relaxed);
         let message = Request::Vote {
-            is_handed_over: request.vote.leader_id.term == handed_over,
+            is_transfer: request.vote.leader_id.term == transferred,
             request,
         };
         match self.ask(message).await? {

@@ -21,7 +21,7 @@ use klamm_network::peer::Probe;
 /// Pauses before the attempts to find out whether a process has ended.
 const PROBE_PAUSES_MS: [u64; 4] = [0, 5, 20, 100];
 /// Longest time to give the lead to another voter.
-const HAND_OVER: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Use of the quorum from any thread. Cheap to clone.
 #[derive(Clone)]
@@ -81,10 +81,10 @@ impl QuorumPort {
     }
 
     /// Whether the previous leader has asked this node to lead in the current term.
-    pub fn was_handed_the_lead(&self) -> bool {
+    pub fn got_leadership_by_transfer(&self) -> bool {
         let term = self
             .shared
-            .handed_over
+            .transferred
             .load(std::sync::atomic::Ordering::Relaxed);
         term == self.shared.store.vote().leader_id.term
     }
@@ -95,21 +95,21 @@ impl QuorumPort {
     }
 
     /// Gives the lead to another voter, if there is one that has everything.
-    pub async fn hand_over(&self) {
+    pub async fn transfer_leadership(&self) {
         if let Some((successor, _)) = self.shared.successor() {
-            self.hand_over_to(successor).await;
+            self.transfer_leadership_to(successor).await;
         }
     }
 
     /// Gives the lead away because other nodes cannot connect to this one, unless the next leader
     /// would need this node for its majority.
-    pub async fn hand_over_if_unreachable(&self) {
+    pub async fn transfer_leadership_if_unreachable(&self) {
         let shared = &self.shared;
         if self.leader() == Some(shared.key.id)
             && is_majority(&shared.voters(), &self.running_members())
         {
             tracing::warn!("handing the controller over: other nodes cannot connect to this one");
-            self.hand_over().await;
+            self.transfer_leadership().await;
         }
     }
 
@@ -163,7 +163,7 @@ impl QuorumPort {
         Some(state.lead.as_ref()?.silence_of_predecessor(heard, now))
     }
 
-    pub(super) async fn hand_over_to(&self, successor: VoterKey) {
+    pub(super) async fn transfer_leadership_to(&self, successor: VoterKey) {
         let shared = &self.shared;
         shared.leave(true);
         let handing = async {
@@ -181,7 +181,10 @@ impl QuorumPort {
                 .wait_for(|m| m.current_leader.is_some_and(|leader| leader != own))
                 .await;
         };
-        if tokio::time::timeout(HAND_OVER, handing).await.is_err() {
+        if tokio::time::timeout(TRANSFER_TIMEOUT, handing)
+            .await
+            .is_err()
+        {
             tracing::info!("no other node took the lead of the metadata quorum in time");
         }
         shared.leave(false);
@@ -234,7 +237,7 @@ impl QuorumPort {
     pub async fn remove(&self, id: BrokerId) -> Result<(), QuorumError> {
         let shared = &self.shared;
         if id == shared.key.id {
-            self.hand_over().await;
+            self.transfer_leadership().await;
             return Err(shared.not_leader());
         }
         let _changing = shared.changing.lock().await;

@@ -1,4 +1,4 @@
-//! The runtime for openraft: tokio, but with more patience.
+//! The runtime for openraft: tokio, but with longer timeouts.
 //!
 //! openraft limits the time for a vote by its election timeout, which must be short here (see
 //! [`config`](super::raft::config)). A vote waits for a disk. `network.rs` has the real limits.
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 
-const LEAST_PATIENCE: Duration = Duration::from_secs(60);
+const MIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Runtime;
@@ -46,7 +46,7 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration.max(LEAST_PATIENCE), future)
+        TokioRuntime::timeout(duration.max(MIN_TIMEOUT), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

@@ -62,7 +62,7 @@ pub(super) struct Shared {
     /// The leader that others should use; `None` while it is lost.
     pub leaders: watch::Sender<Option<BrokerId>>,
     /// The term in which this node leads at the request of the last leader.
-    pub handed_over: Arc<AtomicU64>,
+    pub transferred: Arc<AtomicU64>,
     pub receiving: Receiving,
     /// The nodes that wait for the next admission; `None` while no admission is under way.
     pub applicants: Mutex<Option<Vec<Applicant>>>,
@@ -178,7 +178,7 @@ impl Shared {
     }
 
     /// Campaigns, or continues to lead. `is_handed_over`: the leader has asked for it.
-    pub async fn campaign(&self, is_handed_over: bool) {
+    pub async fn campaign(&self, is_transfer: bool) {
         let now = self.clock.mono();
         if let Some(lead) = &mut self.state.lock().lead {
             lead.resume(now);
@@ -190,14 +190,14 @@ impl Shared {
         };
         tracing::info!("standing for election as leader of the metadata quorum");
         if !*has_skipped && !self.is_alone() && !has_bug(Bug::LeadContinuesAfterStart) {
-            *has_skipped = self.skip_terms(is_handed_over).await;
+            *has_skipped = self.skip_terms(is_transfer).await;
         }
-        if !is_handed_over && self.is_overtaken() {
+        if !is_transfer && self.is_overtaken() {
             return;
         }
-        if is_handed_over {
+        if is_transfer {
             let term = self.store.vote().leader_id.term + 1;
-            self.handed_over.store(term, Ordering::Relaxed);
+            self.transferred.store(term, Ordering::Relaxed);
         }
         // An error means that raft is stopping.
         let _ = self.raft.trigger().elect().await;
@@ -213,7 +213,7 @@ impl Shared {
 
     /// Raises the term by a random number. If the disk was set back, this node may have led in the next
     /// terms already, and its new entries must not get the ids of the old ones.
-    async fn skip_terms(&self, is_handed_over: bool) -> bool {
+    async fn skip_terms(&self, is_transfer: bool) -> bool {
         let skipped = 1 + (Uuid::new_v4().as_u128() % SKIPPED_TERMS) as u64;
         for _ in 0..SKIP_ATTEMPTS {
             let vote = self.store.vote();
@@ -221,7 +221,7 @@ impl Shared {
                 // An earlier attempt has won.
                 return false;
             }
-            if !is_handed_over && self.is_overtaken() {
+            if !is_transfer && self.is_overtaken() {
                 return false;
             }
             let vote = Vote::new(vote.leader_id.term + skipped, self.key);

@@ -39,7 +39,7 @@ pub async fn watch(shared: &Arc<Shared>, concerns: &Concerns) {
             None if concerns_ended(shared) => shared.has_others().await,
             None => {}
         }
-        full_checks = match should_hand_over(shared) {
+        full_checks = match should_transfer(shared) {
             true => full_checks + 1,
             false => 0,
         };
@@ -47,7 +47,7 @@ pub async fn watch(shared: &Arc<Shared>, concerns: &Concerns) {
             full_checks = 0;
             tracing::warn!("handing the controller over to another node: the disk is full");
             let shared = shared.clone();
-            QuorumPort { shared }.hand_over().await;
+            QuorumPort { shared }.transfer_leadership().await;
         }
         sleep(shared.disks.step().min(LONGEST_STEP)).await;
     }
@@ -124,6 +124,6 @@ fn report(shared: &Arc<Shared>, trouble: Trouble) {
 }
 
 /// Whether this node leads with a full disk, and another voter has space.
-fn should_hand_over(shared: &Shared) -> bool {
+fn should_transfer(shared: &Shared) -> bool {
     shared.disks.state().is_full && shared.successor().is_some_and(|(_, disk)| !disk.is_full)
 }

@@ -68,11 +68,11 @@ impl Shared {
     }
 
     /// Whether the leader may try to hand over now, in order to lose its vote.
-    pub fn may_hand_over(&self) -> bool {
+    pub fn may_transfer(&self) -> bool {
         let mut watch = self.watch.lock();
         watch
             .as_mut()
-            .is_some_and(|it| it.may_hand_over(self.clock.mono()))
+            .is_some_and(|it| it.may_transfer(self.clock.mono()))
     }
 
     /// Every change of the voters is made and logged here. The caller holds [`Shared::changing`].

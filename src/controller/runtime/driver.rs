@@ -179,7 +179,7 @@ impl Driver {
             "it created the cluster".to_owned()
         } else if previous == id {
             "it won the election after a restart, or after it had lost the other voters".to_owned()
-        } else if self.quorum.port().was_handed_the_lead() {
+        } else if self.quorum.port().got_leadership_by_transfer() {
             format!("node {previous} handed the role over")
         } else {
             format!("the voters lost contact with node {previous}, the previous controller")
@@ -308,7 +308,8 @@ impl Driver {
         // Heartbeats may be missing because the port of this node is closed.
         let port = self.quorum.port();
         let running = || port.running_members().iter().map(|key| key.id).collect();
-        let hands_over = controller.keep_sessions(port.since_last_request(), running, now);
+        let transfers_leadership =
+            controller.keep_sessions(port.since_last_request(), running, now);
         let mut is_due = controller.is_due(now);
         while is_due {
             let due = controller.on_time(round.draft(), now);
@@ -354,9 +355,9 @@ impl Driver {
         }
         release(usize::MAX, Err(not_controller()));
         // Not earlier: a successor without the entries of this round would lose its election.
-        if hands_over {
+        if transfers_leadership {
             spawn_vital("controller-hand-over", async move {
-                port.hand_over_if_unreachable().await
+                port.transfer_leadership_if_unreachable().await
             });
         }
         outcome

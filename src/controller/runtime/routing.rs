@@ -26,7 +26,7 @@ use klamm_network::connection::ClientError;
 use klamm_protocol::peer::{ForwardRequest, ForwardResponse, VERSION};
 use klamm_protocol::{ApiMessage, CodecError};
 
-/// Longest time to look for an active controller. Callers with less patience stop earlier.
+/// Longest time to look for an active controller. Callers with a shorter timeout stop earlier.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(30);
 /// Pause before the known leader is asked again. It may have been elected just now.
 const RETRY_AFTER: Duration = Duration::from_millis(20);

@@ -81,7 +81,7 @@ fn preferred_elections() {
         "nix-0 3: No such topic as nix",
     ];
     assert_eq!(elect(&mut world, 0, Some(&asked)), expected);
-    world.hand_over();
+    world.transfer_leadership();
     assert_eq!(world.state("t", 0), "1@2 [1, 2] []/[] 3");
 }
 
@@ -137,7 +137,7 @@ fn periodic_elections_restore_preferred_leaders() {
     }
     let decision = world.controller.on_time(&world.image, world.now);
     world.take(decision);
-    world.hand_over();
+    world.transfer_leadership();
     assert_eq!(world.state("t", 0), "1@2 [1, 2] []/[] 3");
     assert_eq!(
         world.state("t", 2),
@@ -170,7 +170,7 @@ fn broker_that_fails_again_and_again_leads_only_when_it_is_steady() {
                 world.beat(*id, false, false);
             }
             world.settle();
-            world.hand_over();
+            world.transfer_leadership();
         }
         world.image.topic("t").unwrap().partitions[0].leader
     };
@@ -227,7 +227,7 @@ fn stopping_broker_does_not_get_its_partitions_back() {
     world.create_on("led", &[&[1, 2]]);
     assert!(!world.beat(1, false, true).is_fenced);
     world.settle();
-    world.hand_over();
+    world.transfer_leadership();
     for name in ["t", "led"] {
         assert_eq!(world.image.topic(name).unwrap().partitions[0].leader, 2);
     }

@@ -104,7 +104,7 @@ fn controlled_shutdown_waits_until_the_other_brokers_have_read_it() {
     world.create_on("t", &[&[1, 2]]);
     let first = world.beat(1, false, true);
     assert!(!first.should_shut_down && !first.is_fenced);
-    world.hand_over();
+    world.transfer_leadership();
     assert_eq!(world.state("t", 0), "2@1 [2] []/[] 2");
     assert!(world.image.broker(1).unwrap().in_controlled_shutdown);
     assert!(

@@ -27,7 +27,7 @@ use klamm_base::metadata::{ELIGIBLE_LEADER_REPLICAS_VERSION, RecordBatch, unify}
 
 #[derive(Clone, Debug)]
 enum Step {
-    HandOver,
+    LeadershipTransfer,
     CreateTopic {
         name: usize,
         partitions: i32,
@@ -98,7 +98,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         4 => (name.clone(), any::<u8>()).prop_map(|(name, members)| Step::Reassign { name, members }),
         2 => any::<bool>().prop_map(|unclean| Step::Elect { unclean }),
         1 => any::<bool>().prop_map(|on| Step::Elr { on }),
-        3 => Just(Step::HandOver),
+        3 => Just(Step::LeadershipTransfer),
         1 => broker.clone().prop_map(|broker| Step::Unregister { broker }),
         1 => broker.prop_map(|broker| Step::ProducerIds { broker }),
     ]
@@ -208,7 +208,7 @@ fn run(world: &mut World, step: &Step) {
             let decision = world.controller.update_features(&world.image, &request, 1);
             world.take(decision);
         }
-        Step::HandOver => world.hand_over(),
+        Step::LeadershipTransfer => world.transfer_leadership(),
         Step::Unregister { broker } => {
             let request = UnregisterBrokerRequest::default().with_broker_id(broker.into());
             let decision = world.controller.unregister_broker(&world.image, &request);
@@ -326,7 +326,7 @@ fn check(step: &Step, before: &MetadataImage, after: &MetadataImage, elr_was_nev
         );
         for (index, p) in topic.iter() {
             assert_eq!(p.broken_invariant(), None);
-            let hands_over =
+            let transfers_leadership =
                 !p.successors().is_empty() && after.broker(p.leader).is_some_and(|it| !it.fenced);
             assert!(
                 p.successors().iter().all(|id| after.is_active(*id)),
@@ -334,7 +334,7 @@ fn check(step: &Step, before: &MetadataImage, after: &MetadataImage, elr_was_nev
                 topic.name
             );
             assert!(
-                p.leader == -1 || after.is_active(p.leader) || hands_over,
+                p.leader == -1 || after.is_active(p.leader) || transfers_leadership,
                 "{}-{index} is led by an unregistered broker",
                 topic.name
             );

@@ -176,7 +176,7 @@ fn replicas_are_dropped_after_a_leader_that_stays_has_confirmed_its_flush() {
         reassign(&mut world, Some(&[3, 2])),
         "[3, 2, 1] +[] -[1] isr [1, 2, 3] led by 1"
     );
-    world.hand_over();
+    world.transfer_leadership();
     assert_eq!(state(&world), "[3, 2, 1] +[] -[1] isr [1, 2, 3] led by 3");
     assert_eq!(report_isr(&mut world, &[1, 2, 3]), 0);
     assert_eq!(state(&world), "[3, 2] isr [2, 3] led by 3");
@@ -211,7 +211,7 @@ fn offline_target_delays_only_its_own_partition() {
     let asked: &[(&str, i32, Option<&[i32]>)] = &[("u", 0, Some(&[4])), ("t", 0, Some(&[2]))];
     assert_eq!(send(&mut world, &request(asked)), ["0", "0"]);
     report_isr(&mut world, &[1, 2]);
-    world.hand_over();
+    world.transfer_leadership();
     report_isr(&mut world, &[1, 2]);
     assert_eq!(state(&world), "[2] isr [2] led by 2");
     assert!(world.image.topic("u").unwrap().partitions[0].is_reassigning());

@@ -102,7 +102,7 @@ fn preferred_election_waits_for_the_preferred_replica() {
 }
 
 #[test]
-fn move_removes_the_leader_only_after_its_hand_over() {
+fn move_removes_the_leader_only_after_its_transfer() {
     let mut world = world();
     reassign(&mut world, Some(&[2, 3]));
     assert_eq!(roles(&world), "1 [2, 3] [1, 2, 3]");
@@ -120,7 +120,7 @@ fn move_to_a_stopping_leader_waits_for_its_return() {
     let mut world = world();
     world.beat(1, false, true);
     reassign(&mut world, Some(&[1]));
-    world.hand_over();
+    world.transfer_leadership();
     assert_eq!(roles(&world), "2 [] [2, 3]");
     assert!(world.image.topic("t").unwrap().partitions[0].is_reassigning());
 }

@@ -379,14 +379,14 @@ impl GroupCoordinator {
     /// The state of this broker's groups, for metrics and `klamm doctor`.
     pub fn census(&self, inquiry: &Inquiry) -> Later<Census> {
         /// A shard does not answer while its disk or its followers hang.
-        const PATIENCE: Duration = Duration::from_secs(2);
+        const TIMEOUT: Duration = Duration::from_secs(2);
         let mailboxes = match &inquiry.group {
             Some(group) => Vec::from_iter(self.shards.mailbox(self.partition_for(group))),
             None => self.shards.mailboxes(),
         };
         let answers = join_all(mailboxes.iter().map(|mailbox| {
             let answer = mailbox.submit(GroupRequest::Facts(inquiry.clone()));
-            tokio::time::timeout(PATIENCE, answer)
+            tokio::time::timeout(TIMEOUT, answer)
         }));
         Box::pin(async move {
             let mut census = Census::default();

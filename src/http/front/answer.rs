@@ -23,7 +23,7 @@ use klamm_web::{
 };
 
 /// How long a request waits until this node has joined its cluster, and knows users and rights.
-const JOIN_PATIENCE: Duration = Duration::from_secs(5);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The console sends this header, also to the registry. It has a form for the login, so the browser must
 /// not ask.
 const FROM_CONSOLE: &str = "x-klamm-console";
@@ -150,7 +150,7 @@ impl Entrance {
         headers: &mut HeaderMap,
     ) -> Result<(), Error> {
         let joined = &session.broker.membership.joined;
-        if !joined.is_set() && timeout(JOIN_PATIENCE, joined.wait()).await.is_err() {
+        if !joined.is_set() && timeout(JOIN_TIMEOUT, joined.wait()).await.is_err() {
             return Err(Error::new(503, "this node has not joined its cluster yet"));
         }
         if session.has_outdated_tls() {

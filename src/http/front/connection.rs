@@ -16,7 +16,7 @@ use super::answer::Entrance;
 use super::login::Visitor;
 use super::socket::Socket;
 use klamm_network::security::sasl::sign_on;
-use klamm_server::handover::HttpConnection;
+use klamm_server::protocol_detection::HttpConnection;
 
 /// Also the longest idle time between two requests. Load balancers close idle connections after 60 s.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
@@ -25,7 +25,7 @@ const BUFFER_BYTES: usize = 128 << 10;
 /// Longest time for a pending response after the node has begun to stop, or the time for a login is over.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// For the provider, and the delay of a refusal.
-const SIGN_ON_TIMEOUT: Duration = sign_on::PATIENCE.saturating_add(Duration::from_secs(5));
+const SIGN_ON_TIMEOUT: Duration = sign_on::TIMEOUT.saturating_add(Duration::from_secs(5));
 /// How long, and how much, is read after the last response.
 const LINGER: (Duration, u64) = (Duration::from_secs(2), 64 << 20);
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use self::answer::Entrance;
 use klamm_registry::Registry;
-use klamm_server::handover::ServeHttp;
+use klamm_server::protocol_detection::ServeHttp;
 use klamm_server::shared::Shared;
 use klamm_web::{Node, Routes};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use klamm_server::handover::HttpConnection;
+use klamm_server::protocol_detection::HttpConnection;
 
 /// Longest time in which a client reads nothing of a response.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);

@@ -54,14 +54,14 @@ async fn start() -> Server {
     }
 }
 
-struct Answer {
+struct HttpResponse {
     status: u16,
     head: String,
     body: Vec<u8>,
 }
 
 /// Sends one request and reads until the server closes.
-async fn ask(address: SocketAddr, first_line: &str, headers: &str) -> Answer {
+async fn ask(address: SocketAddr, first_line: &str, headers: &str) -> HttpResponse {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let request = format!("{first_line} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{headers}\r\n");
     // A server that rejects a request early may close the connection before everything is sent.
@@ -76,14 +76,14 @@ async fn ask(address: SocketAddr, first_line: &str, headers: &str) -> Answer {
         .unwrap()
         .to_ascii_lowercase();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-    Answer {
+    HttpResponse {
         status,
         head,
         body: bytes[end + 4..].to_vec(),
     }
 }
 
-impl Answer {
+impl HttpResponse {
     fn text(&self) -> &str {
         std::str::from_utf8(&self.body).unwrap()
     }

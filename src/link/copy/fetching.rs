@@ -9,7 +9,7 @@ use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
-use super::cursor::{Answer, Circumstances, Step};
+use super::cursor::{Circumstances, PartitionResponse, Step};
 use super::expected::Expected;
 use super::session::{Member, Session};
 use super::trouble::Stop;
@@ -514,7 +514,7 @@ impl LedLog {
                 }
             };
         }
-        let mut answer = Answer {
+        let mut answer = PartitionResponse {
             records,
             high_watermark: row.high_watermark,
             log_start: row.log_start_offset,

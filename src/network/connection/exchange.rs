@@ -371,7 +371,7 @@ impl Connection {
         frame: Vec<u8>,
     ) -> Result<oneshot::Receiver<Result<Bytes, ClientError>>, ClientError> {
         let (answer, answered) = oneshot::channel();
-        let reply = Reply::Answer(answer);
+        let reply = Reply::ResponseSender(answer);
         self.enqueue(Outgoing { api, frame, reply }).await?;
         Ok(answered)
     }

@@ -42,7 +42,7 @@ pub(super) struct Outgoing {
 
 /// What the caller of a request waits for.
 pub(super) enum Reply {
-    Answer(oneshot::Sender<Result<Bytes, ClientError>>),
+    ResponseSender(oneshot::Sender<Result<Bytes, ClientError>>),
     /// There is no response (acks=0). The caller waits until the request is written.
     Written(oneshot::Sender<()>),
 }
@@ -75,7 +75,7 @@ pub(super) async fn write_requests(
     }) = queue.recv().await
     {
         let (answer, written) = match reply {
-            Reply::Answer(answer) => (Some(answer), None),
+            Reply::ResponseSender(answer) => (Some(answer), None),
             Reply::Written(written) => (None, Some(written)),
         };
         let correlation = waiters.add(api, answer)?;

@@ -20,12 +20,12 @@ use klamm_protocol::peer::keep_alive_interval;
 /// Without keep-alives: how long a connection may be silent after a caller has stopped waiting.
 const ABANDONED_SILENCE: Duration = Duration::from_secs(1);
 
-type Answer = oneshot::Sender<Result<Bytes, ClientError>>;
+type ResponseSender = oneshot::Sender<Result<Bytes, ClientError>>;
 
 struct Waiter {
     api: &'static str,
     correlation: i32,
-    answer: Answer,
+    answer: ResponseSender,
 }
 
 pub(super) struct Waiters {
@@ -119,7 +119,7 @@ impl Waiters {
     }
 
     /// Returns the correlation id for a request that is sent now. `None` if the connection is broken.
-    pub fn add(&self, api: &'static str, answer: Option<Answer>) -> Option<i32> {
+    pub fn add(&self, api: &'static str, answer: Option<ResponseSender>) -> Option<i32> {
         let mut state = self.state.lock();
         if let Health::Broken(_) = state.health {
             return None;

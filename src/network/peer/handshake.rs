@@ -115,7 +115,7 @@ pub struct Introduction {
 pub const OTHER_SECRET: &str = "the two nodes have different cluster secrets (cluster.secret)";
 
 /// The answer of a node that has proven the secret.
-pub struct Answer {
+pub struct ProofResponse {
     pub process_id: Uuid,
     /// Why the node does not accept the caller.
     pub rejection: Option<(ErrorCode, String)>,
@@ -130,7 +130,7 @@ pub fn introduce<'a>(
     secrets: &'a Secrets,
     purpose: Purpose,
     own: Introduction,
-) -> BoxFuture<'a, Result<Answer, ClientError>> {
+) -> BoxFuture<'a, Result<ProofResponse, ClientError>> {
     Box::pin(async move {
         let (host, port) = own.address.map_or_else(Default::default, |address| {
             (address.host, i32::from(address.port))
@@ -168,7 +168,7 @@ pub fn introduce<'a>(
             connection.watch(limit);
         }
         let code = ErrorCode::try_from_code(answer.error_code);
-        Ok(Answer {
+        Ok(ProofResponse {
             process_id: answer.process_id,
             rejection: code.map(|code| (code, answer.error_message.to_string())),
             leader: answer.leader.as_ref().and_then(address_of),

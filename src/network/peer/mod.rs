@@ -423,19 +423,19 @@ impl Peers {
     }
 
     /// Finds out whether a node still runs at its address.
-    pub async fn probe(&self, id: BrokerId, patience: Duration) -> Probe {
+    pub async fn probe(&self, id: BrokerId, time_limit: Duration) -> Probe {
         let Some(address) = self.address_of(id) else {
             return Probe::Silent;
         };
         let connecting = timeout(
-            patience,
+            time_limit,
             self.connect(id, &address, Purpose::Requests, UNSHARED),
         );
         // The kernel accepts connections for a process that is too busy to answer.
         let mut is_listening = false;
         let knocking = async {
-            sleep(patience / 2).await;
-            is_listening = self.is_listening(&address, patience).await;
+            sleep(time_limit / 2).await;
+            is_listening = self.is_listening(&address, time_limit).await;
             std::future::pending().await
         };
         let connected = tokio::select! {

@@ -18,14 +18,14 @@ use klamm_schema::Format;
 use klamm_schema::framing::SchemaId;
 use klamm_web::{Error, Request, Response, parse_json, response};
 
-pub type Answer = Result<Decision<Response>, Error>;
+pub type CallResult = Result<Decision<Response>, Error>;
 
-pub fn reply(value: &impl Serialize) -> Answer {
+pub fn reply(value: &impl Serialize) -> CallResult {
     Ok(Decision::only(response::json(value)))
 }
 
 /// The answer of a decision, as JSON.
-pub fn reply_after<T: Serialize>(decision: Decision<T>) -> Answer {
+pub fn reply_after<T: Serialize>(decision: Decision<T>) -> CallResult {
     let response = response::json(&decision.answer);
     Ok(decision.with(response))
 }

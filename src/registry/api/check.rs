@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::call::{Answer, Call, reply};
+use super::call::{Call, CallResult, reply};
 use super::subjects;
 use crate::decide::draft::Submission;
 use crate::decide::dry_run::{Import, dry_run};
@@ -29,7 +29,7 @@ struct ImportedFile {
     references: Vec<Reference>,
 }
 
-pub fn check(scene: &Scene, call: &Call) -> Answer {
+pub fn check(scene: &Scene, call: &Call) -> CallResult {
     if !call.flag("dryRun") {
         return subjects::test(scene, call);
     }

@@ -10,7 +10,7 @@ mod subjects;
 
 use std::sync::Arc;
 
-use self::call::{Answer, Call};
+use self::call::{Call, CallResult};
 use crate::decide::scene::Scene;
 use crate::service::Need::{self, Any, Current, Nothing, Recent};
 use crate::service::Service;
@@ -27,7 +27,7 @@ const MEDIA_TYPES: [&str; 4] = [
 ];
 const ONE_CONTEXT: &str = "/contexts/{context}";
 
-type Handler = fn(&Scene, &Call) -> Answer;
+type Handler = fn(&Scene, &Call) -> CallResult;
 
 #[rustfmt::skip]
 const ROUTES: &[(&str, &str, Class, Need, Handler)] = &[

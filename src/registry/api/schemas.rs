@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use super::call::{Answer, Call, reply};
+use super::call::{Call, CallResult, reply};
 use super::shown::Shown;
 use crate::decide::find;
 use crate::decide::scene::{Decision, Scene};
@@ -25,7 +25,7 @@ fn asked<'a>(scene: &Scene<'a>, call: &Call) -> Result<&'a Arc<Version>, Error> 
     find::by_id(scene, call.id()?, &call.subject_in_query("subject"))
 }
 
-pub fn by_id(scene: &Scene, call: &Call) -> Answer {
+pub fn by_id(scene: &Scene, call: &Call) -> CallResult {
     let version = asked(scene, call)?;
     let mut shown = Shown::as_asked(scene, call, version)?;
     shown.id = None;
@@ -39,7 +39,7 @@ pub fn by_id(scene: &Scene, call: &Call) -> Answer {
     reply(&shown)
 }
 
-pub fn text(scene: &Scene, call: &Call) -> Answer {
+pub fn text(scene: &Scene, call: &Call) -> CallResult {
     let shown = Shown::as_asked(scene, call, asked(scene, call)?)?;
     Ok(Decision::only(response::bytes(shown.schema.into_owned())))
 }
@@ -52,7 +52,7 @@ fn holders<'a>(scene: &Scene<'a>, call: &Call) -> Result<Vec<&'a Arc<Version>>, 
     Ok(all.filter(|it| scene.may(Describe, &it.subject)).collect())
 }
 
-pub fn subjects(scene: &Scene, call: &Call) -> Answer {
+pub fn subjects(scene: &Scene, call: &Call) -> CallResult {
     let mut subjects: Vec<_> = holders(scene, call)?
         .iter()
         .map(|it| &*it.subject)
@@ -61,13 +61,13 @@ pub fn subjects(scene: &Scene, call: &Call) -> Answer {
     reply(&call.page(subjects.into_iter(), usize::MAX)?)
 }
 
-pub fn versions(scene: &Scene, call: &Call) -> Answer {
+pub fn versions(scene: &Scene, call: &Call) -> CallResult {
     let holders = holders(scene, call)?.into_iter();
     let versions = holders.map(|it| json!({"subject": it.subject, "version": it.number}));
     reply(&call.page(versions, usize::MAX)?)
 }
 
-pub fn ids(scene: &Scene, call: &Call) -> Answer {
+pub fn ids(scene: &Scene, call: &Call) -> CallResult {
     let mut ids = Vec::new();
     if let Ok(SchemaId::Guid(guid)) = call.id() {
         let holders = scene
@@ -80,7 +80,7 @@ pub fn ids(scene: &Scene, call: &Call) -> Answer {
     reply(&ids)
 }
 
-pub fn list(scene: &Scene, call: &Call) -> Answer {
+pub fn list(scene: &Scene, call: &Call) -> CallResult {
     scene.take_thread()?;
     let (state, prefix) = (scene.state, call.subject_in_query("subjectPrefix"));
     let aliases = match call.flag("aliases") {

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::call::{Answer, Call, reply, reply_after};
+use super::call::{Call, CallResult, reply, reply_after};
 use crate::decide::scene::{Decision, Scene};
 use crate::decide::{delete, settings};
 use crate::model::names::{self, DEFAULT_CONTEXT};
@@ -10,7 +10,7 @@ use crate::model::settings::Mode;
 use klamm_base::metadata::access::AclOperation::Describe;
 use klamm_web::response;
 
-pub fn config(scene: &Scene, call: &Call) -> Answer {
+pub fn config(scene: &Scene, call: &Call) -> CallResult {
     reply(&settings::config(
         scene,
         &call.subject(),
@@ -18,7 +18,7 @@ pub fn config(scene: &Scene, call: &Call) -> Answer {
     )?)
 }
 
-pub fn change_config(scene: &Scene, call: &Call) -> Answer {
+pub fn change_config(scene: &Scene, call: &Call) -> CallResult {
     reply_after(settings::change_config(
         scene,
         &call.subject(),
@@ -26,7 +26,7 @@ pub fn change_config(scene: &Scene, call: &Call) -> Answer {
     )?)
 }
 
-pub fn delete_config(scene: &Scene, call: &Call) -> Answer {
+pub fn delete_config(scene: &Scene, call: &Call) -> CallResult {
     reply_after(settings::delete_config(scene, &call.subject())?)
 }
 
@@ -34,13 +34,13 @@ fn shown(mode: Option<Mode>) -> Value {
     mode.map_or(json!({}), |mode| json!({"mode": mode.name()}))
 }
 
-pub fn mode(scene: &Scene, call: &Call) -> Answer {
+pub fn mode(scene: &Scene, call: &Call) -> CallResult {
     let mode = settings::mode(scene, &call.subject(), call.flag("defaultToGlobal"))?;
     reply(&shown(Some(mode)))
 }
 
 /// Without a mode in the body, the scope loses its own.
-pub fn change_mode(scene: &Scene, call: &Call) -> Answer {
+pub fn change_mode(scene: &Scene, call: &Call) -> CallResult {
     let (scope, body) = (call.subject(), call.body::<Map<String, Value>>(scene)?);
     let name = body.get("mode").filter(|it| !it.is_null());
     let mode = name.map(|it| settings::parse_mode(&scope, it.as_str().unwrap_or_default()));
@@ -50,13 +50,13 @@ pub fn change_mode(scene: &Scene, call: &Call) -> Answer {
     reply_after(Decision { records, answer })
 }
 
-pub fn delete_mode(scene: &Scene, call: &Call) -> Answer {
+pub fn delete_mode(scene: &Scene, call: &Call) -> CallResult {
     let decision = settings::delete_mode(scene, &call.subject(), call.flag("recursive"))?;
     let answer = shown(decision.answer);
     reply_after(decision.with(answer))
 }
 
-pub fn contexts(scene: &Scene, call: &Call) -> Answer {
+pub fn contexts(scene: &Scene, call: &Call) -> CallResult {
     scene.take_thread()?;
     let is_visible = |context: &&str| {
         let scope = names::join(context, "");
@@ -69,7 +69,7 @@ pub fn contexts(scene: &Scene, call: &Call) -> Answer {
     reply(&call.page(all.filter(|it| it.starts_with(&*prefix)), usize::MAX)?)
 }
 
-pub fn delete_context(scene: &Scene, call: &Call) -> Answer {
+pub fn delete_context(scene: &Scene, call: &Call) -> CallResult {
     let (records, answer) = (
         delete::context(scene, &call.context)?,
         response::no_content(),

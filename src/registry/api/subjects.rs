@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use super::call::{Answer, Call, check_no_tags, reply, reply_after};
+use super::call::{Call, CallResult, check_no_tags, reply, reply_after};
 use super::shown::Shown;
 use crate::decide::draft::{self, Submission};
 use crate::decide::find::{self, LATEST};
@@ -31,7 +31,7 @@ fn by_deletion(call: &Call) -> impl Fn(bool) -> bool {
     }
 }
 
-pub fn list(scene: &Scene, call: &Call) -> Answer {
+pub fn list(scene: &Scene, call: &Call) -> CallResult {
     scene.take_thread()?;
     let prefix = match call.request.query("subjectPrefix") {
         None if call.request.optional_param("context").is_none() => ANY_CONTEXT.into(),
@@ -45,7 +45,7 @@ pub fn list(scene: &Scene, call: &Call) -> Answer {
     reply(&call.page(names.filter(|it| scene.may(Describe, it)), usize::MAX)?)
 }
 
-pub fn versions(scene: &Scene, call: &Call) -> Answer {
+pub fn versions(scene: &Scene, call: &Call) -> CallResult {
     let (state, subject) = (scene.state, scene.subject(Describe, &call.subject())?);
     let with_deleted = call.flag("deleted") || call.flag("deletedOnly");
     if !state
@@ -68,7 +68,7 @@ pub fn versions(scene: &Scene, call: &Call) -> Answer {
     reply(&call.page(numbers, usize::MAX)?)
 }
 
-pub fn version(scene: &Scene, call: &Call) -> Answer {
+pub fn version(scene: &Scene, call: &Call) -> CallResult {
     let version = find::version(
         scene,
         &call.subject(),
@@ -78,7 +78,7 @@ pub fn version(scene: &Scene, call: &Call) -> Answer {
     reply(&Shown::as_asked(scene, call, version)?)
 }
 
-pub fn text(scene: &Scene, call: &Call) -> Answer {
+pub fn text(scene: &Scene, call: &Call) -> CallResult {
     let version = find::version(
         scene,
         &call.subject(),
@@ -89,7 +89,7 @@ pub fn text(scene: &Scene, call: &Call) -> Answer {
     Ok(Decision::only(response::bytes(text)))
 }
 
-pub fn referrers(scene: &Scene, call: &Call) -> Answer {
+pub fn referrers(scene: &Scene, call: &Call) -> CallResult {
     let version = find::version(scene, &call.subject(), call.version()?, true)?;
     let with_deleted = call.flag("deleted");
     let all = scene
@@ -101,7 +101,7 @@ pub fn referrers(scene: &Scene, call: &Call) -> Answer {
     reply(&call.page(ids.into_iter().map(|(_, id)| id), usize::MAX)?)
 }
 
-pub fn with_metadata(scene: &Scene, call: &Call) -> Answer {
+pub fn with_metadata(scene: &Scene, call: &Call) -> CallResult {
     let (state, subject) = (scene.state, scene.subject(Read, &call.subject())?);
     let wanted: Vec<_> = call
         .request
@@ -121,17 +121,17 @@ pub fn with_metadata(scene: &Scene, call: &Call) -> Answer {
     reply(&Shown::as_asked(scene, call, found.ok_or_else(missing)?)?)
 }
 
-pub fn look_up(scene: &Scene, call: &Call) -> Answer {
+pub fn look_up(scene: &Scene, call: &Call) -> CallResult {
     let sent = call.submission(scene)?;
     let version = draft::look_up(scene, &call.subject(), &sent, call.flag("deleted"))?;
     reply(&Shown::as_asked(scene, call, version)?)
 }
 
-pub fn register(scene: &Scene, call: &Call) -> Answer {
+pub fn register(scene: &Scene, call: &Call) -> CallResult {
     register_as(scene, call, &call.submission(scene)?)
 }
 
-fn register_as(scene: &Scene, call: &Call, sent: &Submission) -> Answer {
+fn register_as(scene: &Scene, call: &Call, sent: &Submission) -> CallResult {
     let rules = sent.definition.rules.as_ref();
     rules
         .map_or(Ok(()), RuleSet::validate)
@@ -161,7 +161,7 @@ struct ContractChange {
 }
 
 /// Registers the text of a version again, with other metadata or rules.
-pub fn change_contract(scene: &Scene, call: &Call) -> Answer {
+pub fn change_contract(scene: &Scene, call: &Call) -> CallResult {
     let base: &Version = find::version(scene, &call.subject(), call.version()?, false)?;
     let change: ContractChange = call.body(scene)?;
     check_no_tags(&change.tags_to_add, &change.tags_to_remove)?;
@@ -188,7 +188,7 @@ pub fn change_contract(scene: &Scene, call: &Call) -> Answer {
     register_as(scene, call, &sent)
 }
 
-pub fn test(scene: &Scene, call: &Call) -> Answer {
+pub fn test(scene: &Scene, call: &Call) -> CallResult {
     let number = call
         .request
         .optional_param("version")
@@ -207,7 +207,7 @@ pub fn test(scene: &Scene, call: &Call) -> Answer {
     reply(&answer)
 }
 
-pub fn delete_subject(scene: &Scene, call: &Call) -> Answer {
+pub fn delete_subject(scene: &Scene, call: &Call) -> CallResult {
     reply_after(delete::subject(
         scene,
         &call.subject(),
@@ -215,7 +215,7 @@ pub fn delete_subject(scene: &Scene, call: &Call) -> Answer {
     )?)
 }
 
-pub fn delete_version(scene: &Scene, call: &Call) -> Answer {
+pub fn delete_version(scene: &Scene, call: &Call) -> CallResult {
     let (subject, number) = (call.subject(), call.version()?);
     reply_after(delete::version(
         scene,

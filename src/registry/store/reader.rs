@@ -22,11 +22,11 @@ use klamm_replica::partition::{ListOffset, OffsetQuestion};
 use klamm_web::{Error, Node};
 
 /// How long a request waits for the leader before it fails.
-pub const PATIENCE: Duration = Duration::from_secs(10);
+pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits that can also be answered from an outdated state.
-const SHORT_PATIENCE: Duration = Duration::from_secs(2);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same, while the leader is known not to respond.
-const PATIENCE_IN_OUTAGE: Duration = Duration::from_millis(200);
+const TIMEOUT_IN_OUTAGE: Duration = Duration::from_millis(200);
 
 const LATEST: ListOffset = ListOffset {
     question: OffsetQuestion::Latest,
@@ -75,19 +75,19 @@ impl Reader {
 
     /// A view with every change that was acknowledged before this call.
     pub async fn catch_up(&self) -> Result<Arc<View>, Error> {
-        self.catch_up_within(PATIENCE).await
+        self.catch_up_within(TIMEOUT).await
     }
 
     /// Like [`catch_up`](Self::catch_up), but gives up soon.
     pub async fn try_catch_up(&self) -> Result<Arc<View>, Error> {
         self.catch_up_within(match self.has_outage.load(Ordering::Relaxed) {
-            true => PATIENCE_IN_OUTAGE,
-            false => SHORT_PATIENCE,
+            true => TIMEOUT_IN_OUTAGE,
+            false => SHORT_TIMEOUT,
         })
         .await
     }
 
-    async fn catch_up_within(&self, patience: Duration) -> Result<Arc<View>, Error> {
+    async fn catch_up_within(&self, time_limit: Duration) -> Result<Arc<View>, Error> {
         self.start();
         let mut reason = String::from("its leader does not respond");
         let attempts = async {
@@ -107,7 +107,7 @@ impl Reader {
             }
         };
         let attempts = self.node.stop().run_until_cancelled(attempts);
-        let view = timeout(patience, attempts).await.ok().flatten();
+        let view = timeout(time_limit, attempts).await.ok().flatten();
         self.has_outage.store(view.is_none(), Ordering::Relaxed);
         view.ok_or_else(|| {
             let name = &self.name;
@@ -149,13 +149,13 @@ impl Reader {
     }
 
     /// Waits until this node has read a topic up to an offset.
-    pub(super) async fn reach(&self, (topic, end): End, patience: Duration) -> Option<Arc<View>> {
+    pub(super) async fn reach(&self, (topic, end): End, time_limit: Duration) -> Option<Arc<View>> {
         let has_reached = |view: &Option<Arc<View>>| {
             view.as_ref()
                 .is_some_and(|it| it.topic == topic && it.position >= end)
         };
         let mut views = self.views.subscribe();
-        timeout(patience, views.wait_for(has_reached))
+        timeout(time_limit, views.wait_for(has_reached))
             .await
             .ok()?
             .ok()?

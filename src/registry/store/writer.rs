@@ -32,7 +32,7 @@ const FOREIGN_PROTOCOL: &str = "sr";
 const FOREIGN_GROUP: &str = "schema-registry";
 /// Listing the groups is too expensive for every write.
 const FOREIGN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const GROUPS_PATIENCE: Duration = Duration::from_secs(2);
+const GROUPS_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A node has one, so that its own writes do not compete.
@@ -193,7 +193,7 @@ impl Writer {
             .with_types_filter(vec!["classic".into()]);
         for id in coordinators {
             let listing = async { self.client.broker(id).await?.send(&request).await };
-            let listed = timeout(GROUPS_PATIENCE, listing).await;
+            let listed = timeout(GROUPS_TIMEOUT, listing).await;
             let listed = listed.map_err(|_| format!("node {id} does not respond"))?;
             let listed = listed.map_err(|error| error.to_string())?;
             if let Some(code) = listed.error_code.err() {

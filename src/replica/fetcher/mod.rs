@@ -2,17 +2,17 @@
 //! do with each part that the leader sends in the [`stream`]. Pure.
 //!
 //! Invariants:
-//! - only partitions whose position or turn has changed are named to the leader, so the work follows the
+//! - only partitions whose position or permit has changed are named to the leader, so the work follows the
 //!   traffic and not the number of partitions
 //! - a partition has one piece of [`Work`] at a time, and its position is not named until that has
 //!   ended. Other partitions are copied in the meantime
 //! - after a failure, a partition pauses, and the leader does not read it until it is named again
 
-mod answer;
 mod fetchers;
 mod obstacles;
 mod perform;
 mod position;
+mod results;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -29,7 +29,7 @@ pub use self::obstacles::Hindered;
 pub use self::perform::{Performed, Unflushed, perform};
 use self::stream::Stream;
 use super::partition::{FetchPosition, FetchedRecords};
-use super::throttle::{Lines, Marks, Turn};
+use super::throttle::{Lines, Marks, Permit};
 use klamm_base::hash::HashMap;
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use klamm_base::time::Mono;
@@ -137,7 +137,7 @@ pub struct Fetcher {
     /// Partitions that pause, by the end of the pause.
     pauses: BTreeSet<(Mono, PartitionId)>,
     troubles: BTreeMap<PartitionId, Trouble>,
-    /// Throttled partitions that wait for a turn.
+    /// Throttled partitions that wait for a permit.
     lines: Lines<PartitionId>,
     stream: Stream,
     /// Failures of connections in a row.
@@ -186,7 +186,7 @@ struct Followed {
     busy_bytes: usize,
     /// Empty while the replica is in sync.
     marks: Marks,
-    turn: Option<Box<Turn>>,
+    permit: Option<Box<Permit>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -260,7 +260,7 @@ impl Fetcher {
                 busy_since: Mono::ZERO,
                 busy_bytes: 0,
                 marks: Marks::default(),
-                turn: None,
+                permit: None,
             })),
             Entry::Occupied(known) => {
                 let known = known.into_mut();

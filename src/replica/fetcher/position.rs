@@ -9,11 +9,11 @@ use klamm_base::ids::LeaderEpoch;
 use klamm_base::time::Mono;
 
 impl Fetcher {
-    /// Marks the partitions whose pause is over, or whose turn is due, as changed.
+    /// Marks the partitions whose pause is over, or whose permit is due, as changed.
     pub(super) fn on_time(&mut self, options: &FetchOptions, now: Mono) {
         self.max_pause = options.max_pause.max(Duration::from_millis(1));
         self.end_pauses(now);
-        self.grant_turns(now);
+        self.grant_permits(now);
     }
 
     /// The position of a changed partition, and the maximum bytes to get at once. `None` if the leader
@@ -35,7 +35,7 @@ impl Fetcher {
         else {
             followed.named = None;
             if followed.state != State::Busy {
-                followed.give_up_turn(id, &mut self.lines);
+                followed.give_up_permit(id, &mut self.lines);
             }
             if at.is_some() {
                 self.pause_partition(id, Obstacle::SlowDisk, &"a flush has not ended", now);

@@ -1,13 +1,13 @@
 //! The follower's side of throttles: which of the throttled partitions may fetch records next.
 //!
-//! A partition without a turn is named with [`NO_TURN`]. It keeps a turn until throttled records arrive.
+//! A partition without a permit is named with [`NO_PERMIT`]. It keeps a permit until throttled records arrive.
 //! The leader decides which records are exempt, because only it knows whether the high watermark waits
 //! for this follower.
 
 use std::sync::Arc;
 
 use super::{Fetcher, Followed, PartitionId};
-use crate::throttle::{Lines, Marks, NO_TURN, Throttles};
+use crate::throttle::{Lines, Marks, NO_PERMIT, Throttles};
 use klamm_base::ids::Offset;
 use klamm_base::time::Mono;
 
@@ -24,24 +24,24 @@ impl Fetcher {
             return false;
         };
         followed.marks = marks;
-        followed.give_up_turn(id, &mut self.lines);
+        followed.give_up_permit(id, &mut self.lines);
         self.changed.insert(id);
         true
     }
 
-    /// Hands out the turns that are due.
-    pub(super) fn grant_turns(&mut self, now: Mono) {
+    /// Hands out the permits that are due.
+    pub(super) fn grant_permits(&mut self, now: Mono) {
         if self.lines.follow_rates().is_some() {
             let marked = self.followed.iter_mut();
             for (id, followed) in marked.filter(|(_, it)| it.marks != Marks::default()) {
-                followed.turn = None;
+                followed.permit = None;
                 self.changed.insert(*id);
             }
         }
         while let Some((limit, id)) = self.lines.all_due(now).next() {
             let followed = self.followed.get_mut(&id);
             let followed = followed.expect("only followed partitions wait");
-            followed.turn = self.lines.take_turn(limit, id, now).map(Box::new);
+            followed.permit = self.lines.take_permit(limit, id, now).map(Box::new);
             self.changed.insert(id);
         }
     }
@@ -62,12 +62,12 @@ impl Followed {
         };
         // The leader holds back only records below its high watermark, and reports that offset.
         if offset >= self.high_watermark {
-            self.give_up_turn(id, lines);
-        } else if self.turn.is_none() {
-            self.turn = lines.take_turn(limit, id, now).map(Box::new);
+            self.give_up_permit(id, lines);
+        } else if self.permit.is_none() {
+            self.permit = lines.take_permit(limit, id, now).map(Box::new);
         }
-        let turn = self.turn.as_ref();
-        turn.map_or(NO_TURN, |turn| usual.min(turn.bytes() as i32))
+        let permit = self.permit.as_ref();
+        permit.map_or(NO_PERMIT, |permit| usual.min(permit.bytes() as i32))
     }
 
     /// Charges received records, unless the leader has exempted them.
@@ -76,12 +76,12 @@ impl Followed {
         let limit = limit.filter(|_| bytes > 0 && !is_exempt);
         throttles.count(self.marks, limit, bytes);
         if limit.is_some() {
-            self.turn = None;
+            self.permit = None;
         }
     }
 
-    pub(super) fn give_up_turn(&mut self, id: PartitionId, lines: &mut Lines<PartitionId>) {
-        self.turn = None;
+    pub(super) fn give_up_permit(&mut self, id: PartitionId, lines: &mut Lines<PartitionId>) {
+        self.permit = None;
         lines.leave(id);
     }
 }

@@ -77,7 +77,7 @@ impl ReplicaManager {
                 {
                     let finding = Finding {
                         cause: Some(Cause::Append("the log cannot be created".into())),
-                        hands_over: partition.leader == self.broker_id,
+                        transfers_leadership: partition.leader == self.broker_id,
                         ..Finding::default()
                     };
                     found.push(((id, number), finding));

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use parking_lot::Mutex;
 
 use super::ReplicaManager;
-use crate::hand_over::Urgency;
+use crate::leadership_transfer::Urgency;
 use crate::partition::Partition;
 use klamm_base::ids::{Offset, TopicPartition};
 
@@ -40,7 +40,7 @@ impl ReplicaManager {
         self.stop.has_begun.store(true, Relaxed);
     }
 
-    /// From the next review on, hand-overs no longer wait for their successors.
+    /// From the next review on, leadership transfers no longer wait for their successors.
     pub fn force_stop(&self) {
         self.stop.is_forced.store(true, Relaxed);
     }

@@ -7,7 +7,7 @@ use super::Partition;
 use super::mirror::check_writable;
 use super::role::Role;
 use super::state::{Acks, end_append, raise};
-use crate::hand_over::Admission;
+use crate::leadership_transfer::Admission;
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs};
@@ -23,7 +23,7 @@ pub struct PartitionAppend {
     pub log_start_offset: Offset,
     /// The first epoch of this broker's lead; see [`super::Awaited::Acknowledged`].
     pub led_since: LeaderEpoch,
-    /// As requested, unless a hand-over needs more.
+    /// As requested, unless a leadership transfer needs more.
     pub acks: Acks,
     /// The acknowledgement waits until the high watermark (acks=all) or the durable end (acks=1)
     /// reaches this offset. `None` if it does not have to wait.
@@ -46,7 +46,7 @@ impl Partition {
     }
 
     /// Appends a producer's batch. `guard` comes from [`Partition::start_verification`]. The result
-    /// says whether the acknowledgement must wait. While a hand-over [holds](Partition::held_until) appends,
+    /// says whether the acknowledgement must wait. While a leadership transfer [holds](Partition::held_until) appends,
     /// the error is NOT_LEADER_OR_FOLLOWER.
     pub fn append_records_to_leader(
         &self,

@@ -7,8 +7,8 @@ use smallvec::SmallVec;
 use super::durability::keeps_last_copy;
 use super::marked::MarkedFollowers;
 use crate::fetch_subscription::{Place, Subscription};
-use crate::hand_over::HandOver;
 use crate::isr_tracker::IsrTracker;
+use crate::leadership_transfer::LeadershipTransfer;
 use crate::waiters::Signals;
 use klamm_base::ids::{BrokerId, Offset};
 use klamm_base::metadata::PartitionRegistration;
@@ -19,7 +19,7 @@ use klamm_storage::Log;
 pub(super) struct Followers {
     pub(super) tracker: IsrTracker,
     pub(super) marked: Option<Box<MarkedFollowers>>,
-    pub(super) hand_over: Option<Box<HandOver>>,
+    pub(super) transfer: Option<Box<LeadershipTransfer>>,
     subscribers: SmallVec<[Subscriber; 2]>,
 }
 
@@ -66,7 +66,7 @@ impl Followers {
             &registration.isr,
             registration.recovering,
         );
-        self.hand_over = HandOver::follow(self.hand_over.take(), registration.successors());
+        self.transfer = LeadershipTransfer::follow(self.transfer.take(), registration.successors());
         if keeps_last_copy(leader, registration) {
             self.tracker.confirm_flush();
         }
@@ -74,8 +74,8 @@ impl Followers {
             .retain(|subscriber| registration.replicas.contains(&subscriber.id));
     }
 
-    pub(super) fn is_hand_over_due(&self) -> bool {
-        self.hand_over
+    pub(super) fn is_transfer_due(&self) -> bool {
+        self.transfer
             .as_ref()
             .is_some_and(|it| it.is_due(&self.tracker))
     }

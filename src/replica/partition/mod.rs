@@ -9,8 +9,8 @@ mod closed;
 mod durability;
 mod follow;
 mod followers;
-mod hand_over;
 mod incomplete;
+mod leadership_transfer;
 mod lock;
 mod marked;
 mod mirror;
@@ -201,9 +201,9 @@ impl Partition {
         let state = &mut *guard;
         state.set_replicas(broker_id, &registration.replicas);
         state.follow_membership(broker_id, registration);
-        state.offline_hand_over = None;
+        state.offline_transfer = None;
         let Some(log) = &mut state.log else {
-            state.offline_hand_over = hand_over::offline_request(broker_id, registration);
+            state.offline_transfer = leadership_transfer::offline_request(broker_id, registration);
             return RoleChange::None;
         };
         let leader_epoch = registration.leader_epoch;
@@ -254,7 +254,7 @@ impl Partition {
             }
             Role::Leader(leadership)
         } else if is_elected {
-            state.offline_hand_over = hand_over::offline_request(broker_id, registration);
+            state.offline_transfer = leadership_transfer::offline_request(broker_id, registration);
             Role::Offline
         } else {
             if let Role::Leader(before) = &before {
@@ -334,9 +334,9 @@ impl Partition {
         self.disk() == disk_of(directory)
     }
 
-    /// Whether the holder of the lock waits for the disk for longer than `patience`.
-    pub fn stays_stuck(&self, patience: Duration) -> bool {
-        self.is_stuck() && self.state.try_lock_for(patience).is_none()
+    /// Whether the holder of the lock waits for the disk for longer than this time.
+    pub fn stays_stuck(&self, timeout: Duration) -> bool {
+        self.is_stuck() && self.state.try_lock_for(timeout).is_none()
     }
 
     /// The state for metrics if it [stays stuck](Self::stays_stuck).

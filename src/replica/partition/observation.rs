@@ -71,9 +71,9 @@ impl State {
         };
         let config = log.config();
         let followers = leadership.followers.as_mut();
-        let hand_over = followers.as_ref().and_then(|it| it.hand_over.as_ref());
+        let transfer = followers.as_ref().and_then(|it| it.transfer.as_ref());
         Some(Lead {
-            successors: hand_over
+            successors: transfer
                 .map(|it| it.successors().into())
                 .unwrap_or_default(),
             led_since: leadership.led_since,

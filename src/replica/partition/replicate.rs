@@ -15,8 +15,8 @@ use super::read::{PartitionRead, ReadRequest, divergence, plan};
 use super::role::Role;
 use super::state::{State, raise};
 use crate::fetch_subscription::{Place, Subscription};
-use crate::hand_over::Urgency;
 use crate::isr_tracker::{ChangeOutcome, FollowerIdentity, LeaderOffsets, Member, Progress};
+use crate::leadership_transfer::Urgency;
 use crate::throttle::Marks;
 use crate::waiters::{Signal, Signals};
 use klamm_base::ErrorCode;
@@ -149,7 +149,7 @@ impl Partition {
                 .tracker
                 .fetched(*from, progress, offsets)
                 .ok_or(ErrorCode::NotLeaderOrFollower)?;
-            isr_change_is_due |= followers.is_hand_over_due();
+            isr_change_is_due |= followers.is_transfer_due();
             signals = state.advance();
             signals.append(&mut state.deletions);
         }
@@ -213,9 +213,9 @@ impl Partition {
     /// Whether a change of the ISR is due without another confirmation; see [`Self::request_isr`].
     pub fn isr_change_is_due(&self) -> bool {
         let mut state = self.state.lock();
-        state.offline_hand_over.is_some()
+        state.offline_transfer.is_some()
             || state.following().is_ok_and(|(_, followers, offsets)| {
-                followers.tracker.is_change_due(offsets) || followers.is_hand_over_due()
+                followers.tracker.is_change_due(offsets) || followers.is_transfer_due()
             })
     }
 
@@ -230,14 +230,14 @@ impl Partition {
     ) -> Option<IsrRequest> {
         let mut guard = self.state.lock();
         let state = &mut *guard;
-        if let Some(request) = &state.offline_hand_over {
+        if let Some(request) = &state.offline_transfer {
             return Some(IsrRequest::clone(request));
         }
         let (log, followers, offsets) = state.following().ok()?;
         let tracker = &mut followers.tracker;
         tracker.review(now, max_lag, offsets, is_eligible);
-        let hand_over = followers.hand_over.as_mut();
-        let successor = hand_over.and_then(|it| it.advance(tracker, offsets.log_end, urgency, now));
+        let transfer = followers.transfer.as_mut();
+        let successor = transfer.and_then(|it| it.advance(tracker, offsets.log_end, urgency, now));
         if successor.is_some() {
             tracker.propose_successor();
         }

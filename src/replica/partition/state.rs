@@ -78,7 +78,7 @@ pub(super) struct State {
     /// The source of this mirror has deleted the records below it, and the metadata may not say so yet.
     pub(super) source_start: Offset,
     /// This broker is asked to hand over a lead that it cannot serve.
-    pub(super) offline_hand_over: Option<Box<IsrRequest>>,
+    pub(super) offline_transfer: Option<Box<IsrRequest>>,
     /// Offsets of the last lead that its successor had not confirmed.
     pub(super) left_behind: Option<Box<Range<Offset>>>,
 }
@@ -94,7 +94,7 @@ impl State {
             partition_epoch: -1,
             leader_high_watermark: 0,
             source_start: 0,
-            offline_hand_over: None,
+            offline_transfer: None,
             left_behind: None,
             log,
             role,
@@ -201,7 +201,7 @@ impl State {
     /// followers' fetches what is new. Collects the signals of requests that waited for it.
     pub(super) fn advance(&mut self) -> Signals {
         // Every change of a leader's state ends here.
-        self.assert_hand_over();
+        self.assert_transfer();
         let mut signals = Signals::new();
         let (Role::Leader(leadership), Some(log)) = (&mut self.role, &mut self.log) else {
             return signals;

@@ -14,7 +14,7 @@ use klamm_protocol::record::batches::{Batch, batches};
 use klamm_storage::{Log, first_in_batch};
 
 /// A partition whose disk hangs is unknown, and must not delay the others.
-const LOCK_PATIENCE: Duration = Duration::from_millis(200);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(200);
 /// Ages are shown in seconds, so closer timestamps need not be told apart.
 const PRECISION_MS: u64 = 1000;
 /// Up to this many offsets are all looked up, because timestamps can be in any order.
@@ -27,7 +27,7 @@ impl Partition {
         if self.is_stuck() {
             return None;
         }
-        self.state.try_lock_for(LOCK_PATIENCE)
+        self.state.try_lock_for(LOCK_TIMEOUT)
     }
 
     /// Without the next records. `None` unless this replica leads.

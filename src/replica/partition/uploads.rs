@@ -247,8 +247,8 @@ impl Partition {
     }
 
     /// See [`Log::begin_cut`]. `None` unless this broker leads a log with uploads, and gets its lock in time.
-    pub fn begin_cut(&self, patience: Duration) -> Option<Arc<Cut>> {
-        let state = &mut *self.state.try_lock_for(patience)?;
+    pub fn begin_cut(&self, timeout: Duration) -> Option<Arc<Cut>> {
+        let state = &mut *self.state.try_lock_for(timeout)?;
         let leader_epoch = state.role.leadership().ok()?.leader_epoch;
         let log = state.log.as_mut()?;
         let is_trusted = log.incomplete().is_none() && log.check_online().is_ok();

@@ -50,6 +50,6 @@ pub(crate) struct Lead {
     /// Which of the two streams of a follower carries the partition.
     pub is_durable: bool,
     pub followers: SmallVec<[FollowerView; 2]>,
-    /// Empty unless a hand-over waits.
+    /// Empty unless a leadership transfer waits.
     pub successors: Replicas,
 }

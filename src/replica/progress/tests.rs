@@ -109,14 +109,14 @@ fn refusal() -> AppendError {
 }
 
 #[test]
-fn leader_whose_records_reach_no_follower_hands_over() {
+fn leader_whose_records_reach_no_follower_transfers_leadership() {
     for min_isr in [1, 2, 3] {
         let mut node = Node::default();
         let stalled = [leader(|lead| lead.min_isr = min_isr)];
         assert_eq!(node.after(6, &stalled).cause, None);
         let finding = node.after(1, &stalled);
         assert_eq!(finding.cause, Some(Cause::Followers(vec![2, 3])));
-        assert!(finding.hands_over && finding.expelled.is_empty());
+        assert!(finding.transfers_leadership && finding.expelled.is_empty());
     }
 }
 
@@ -125,15 +125,20 @@ fn slow_transfer_is_reported_and_keeps_its_leader() {
     let mut node = Node::default();
     let receiving = [with_followers(|it| it.retries = 0)];
     let finding = node.after(60, &receiving);
-    assert!(finding.cause.is_some() && !finding.hands_over && finding.expelled.is_empty());
+    assert!(
+        finding.cause.is_some() && !finding.transfers_leadership && finding.expelled.is_empty()
+    );
     node.faults.loses_packets = true;
-    assert!(node.after(1, &receiving).hands_over);
+    assert!(node.after(1, &receiving).transfers_leadership);
 }
 
 #[test]
 fn one_stuck_follower_is_expelled() {
     let finding = Node::default().after(7, &[leader(|lead| lead.followers[0].log_end = 20)]);
-    assert_eq!((finding.hands_over, finding.expelled), (false, vec![3]));
+    assert_eq!(
+        (finding.transfers_leadership, finding.expelled),
+        (false, vec![3])
+    );
 }
 
 #[test]
@@ -141,39 +146,41 @@ fn partition_that_waits_for_its_turn_is_reported_and_keeps_its_leader() {
     let mut node = Node::default();
     let busy = || with_followers(|it| it.has_moved = true);
     let finding = node.after(60, &[leader(|_| {}), busy()]);
-    assert!(finding.cause.is_some() && !finding.hands_over && finding.expelled.is_empty());
+    assert!(
+        finding.cause.is_some() && !finding.transfers_leadership && finding.expelled.is_empty()
+    );
     let retrying = with_followers(|it| it.retries = 5);
-    assert!(node.after(1, &[retrying, busy()]).hands_over);
+    assert!(node.after(1, &[retrying, busy()]).transfers_leadership);
 }
 
 #[test]
-fn only_followers_that_got_stuck_in_the_isr_cause_a_hand_over() {
+fn only_followers_that_got_stuck_in_the_isr_cause_a_transfer() {
     let outside = [with_followers(|it| it.in_sync = false)];
-    assert!(!Node::default().after(60, &outside).hands_over);
+    assert!(!Node::default().after(60, &outside).transfers_leadership);
     let mut node = Node::default();
     node.after(1, &[leader(|_| {})]);
-    assert!(node.after(60, &outside).hands_over);
+    assert!(node.after(60, &outside).transfers_leadership);
 }
 
 #[test]
-fn leader_with_a_hung_disk_hands_over_only_to_a_faster_one() {
+fn leader_with_a_hung_disk_transfers_leadership_only_to_a_faster_one() {
     let finding = Node::default().after(60, &[leader(|lead| lead.stored = 10)]);
     assert_eq!(
-        (finding.cause, finding.hands_over),
+        (finding.cause, finding.transfers_leadership),
         (Some(Cause::Disk), false)
     );
     let overtaken = leader(|lead| {
         lead.stored = 10;
         lead.followers[0].log_end = 20;
     });
-    assert!(Node::default().after(11, &[overtaken]).hands_over);
+    assert!(Node::default().after(11, &[overtaken]).transfers_leadership);
 }
 
 #[test]
 fn leader_that_stays_locked_is_stalled() {
     let mut node = Node::default();
     assert_eq!(node.after(7, &[None]).cause, Some(Cause::Disk));
-    assert!(node.after(4, &[None]).hands_over);
+    assert!(node.after(4, &[None]).transfers_leadership);
 }
 
 #[test]
@@ -199,7 +206,7 @@ fn replica_fails_until_it_can_create_files_although_small_appends_succeed() {
     node.faults.lacks_inodes = true;
     assert!(
         node.after(4, &[appending(&[Some(&refusal()), None])])
-            .hands_over
+            .transfers_leadership
     );
     assert!(node.after(600, &[follower()]).cause.is_some());
     node.faults.lacks_inodes = false;

@@ -69,7 +69,7 @@ pub enum Cause {
 pub struct Finding {
     pub cause: Option<Cause>,
     /// Another replica should lead.
-    pub hands_over: bool,
+    pub transfers_leadership: bool,
     /// Followers that copy nothing, and without which the leader can commit.
     pub expelled: Vec<BrokerId>,
     /// Followers that will soon count as stuck. The path to them should be tested.
@@ -195,7 +195,8 @@ impl Watch {
             }
             let lead = observation.as_ref().and_then(|it| it.lead.as_ref());
             let finding = self.judge(&watched, is_leader, lead, limits, facts);
-            watched.gives_up_untested = finding.hands_over && !watched.is_tested(&finding, facts);
+            watched.gives_up_untested =
+                finding.transfers_leadership && !watched.is_tested(&finding, facts);
             if !watched.is_settled() {
                 self.watched.insert(*key, watched);
             }
@@ -237,17 +238,17 @@ impl Watch {
             && (!failure.has_succeeded || failure.last.since(failure.since) >= limits.stall / 2)
         {
             finding.cause = Some(Cause::Append(failure.error.clone()));
-            finding.hands_over = is_leader;
+            finding.transfers_leadership = is_leader;
         } else if let Some(since) = watched.locked_since.filter(|_| is_leader) {
             finding.cause = is_over(since, limits.stall).then_some(Cause::Disk);
-            finding.hands_over = is_over(since, limits.disk);
+            finding.transfers_leadership = is_over(since, limits.disk);
         } else if let Some((pending, lead)) = watched.pending.as_ref().zip(lead) {
             if pending
                 .disk
                 .is_some_and(|it| is_over(it.since, limits.disk))
             {
                 finding.cause = Some(Cause::Disk);
-                finding.hands_over = true;
+                finding.transfers_leadership = true;
             } else {
                 finding = self.judge_followers(pending, lead, limits, facts);
             }
@@ -255,7 +256,7 @@ impl Watch {
                 finding.cause = cause_of_wait(lead);
             }
         }
-        debug_assert!(!finding.hands_over || finding.cause.is_some());
+        debug_assert!(!finding.transfers_leadership || finding.cause.is_some());
         finding
     }
 
@@ -291,7 +292,7 @@ impl Watch {
         let reasons: Vec<_> = reasons.map(|it| it.view.id).collect();
         let expelled = stuck.filter(|it| !is_at_fault && it.view.is_awaited);
         Finding {
-            hands_over: !reasons.is_empty(),
+            transfers_leadership: !reasons.is_empty(),
             cause: (!reasons.is_empty()).then_some(Cause::Followers(reasons)),
             expelled: expelled.map(|it| it.view.id).collect(),
             suspects: stuck_for(limits.stall / 2).map(|it| it.view.id).collect(),

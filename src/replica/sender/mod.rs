@@ -124,7 +124,7 @@ pub struct Sender {
     /// Limits the parts of replicas that catch up.
     pace: Pace,
     delay: Delay,
-    /// Throttled partitions that wait for a turn.
+    /// Throttled partitions that wait for a permit.
     lines: Lines<Number>,
     /// Partitions whose offsets the follower does not know yet, or whose metadata this broker may lack.
     moved: Vec<Number>,
@@ -261,8 +261,8 @@ impl Sender {
 
     /// When to read again without another event, after a read with `may_send`.
     pub fn next_deadline(&self) -> Mono {
-        let turn = self.lines.next_check().filter(|_| self.has_room(JOINING));
-        let others = self.offsets_at.into_iter().chain(turn);
+        let permit = self.lines.next_check().filter(|_| self.has_room(JOINING));
+        let others = self.offsets_at.into_iter().chain(permit);
         others.fold(self.heartbeat_at, Mono::min)
     }
 
@@ -301,7 +301,7 @@ impl Sender {
         }
     }
 
-    /// The next partition to read. One with a turn comes first, or others could take its rate.
+    /// The next partition to read. One with a permit comes first, or others could take its rate.
     fn next_due(&mut self, lane: usize, now: Mono) -> Option<Number> {
         if lane == JOINING {
             for (_, number) in self.lines.all_due(now) {

@@ -7,13 +7,13 @@ use crate::fetch_subscription::Subscription;
 use crate::isolation::Isolation;
 use crate::isr_tracker::FollowerIdentity;
 use crate::partition::{Backlog, FollowerFetch, ReadRequest};
-use crate::throttle::NO_TURN;
+use crate::throttle::NO_PERMIT;
 use klamm_base::ids::{LeaderEpoch, Offset, TopicId};
 use klamm_protocol::replication::{Number, Position};
 
 /// The window of a partition, in parts of the maximum size.
 const PARTS_IN_WINDOW: u64 = 4;
-/// Most bytes of exempt records for a follower that waits for its turn, and so names no limit.
+/// Most bytes of exempt records for a follower that waits for its permit, and so names no limit.
 const EXEMPT_BYTES: usize = 1 << 20;
 
 pub(super) struct Slot {
@@ -31,7 +31,7 @@ pub(super) struct Slot {
     /// The most bytes of a read that waits for the disk.
     pub loading: Option<usize>,
     /// Nothing more is sent until the follower has handled everything, because the next part needs a new
-    /// turn, or because the last one was damaged.
+    /// permit, or because the last one was damaged.
     pub awaits_confirmation: bool,
     /// The log start offset and high watermark that the follower knows.
     pub known: Option<(Offset, Offset)>,
@@ -85,7 +85,7 @@ impl Slot {
     /// The size of a full part.
     pub fn part_bytes(&self) -> u64 {
         match self.position.max_bytes {
-            NO_TURN => EXEMPT_BYTES as u64,
+            NO_PERMIT => EXEMPT_BYTES as u64,
             bytes => bytes.max(1) as u64,
         }
     }
@@ -115,7 +115,7 @@ impl Slot {
             subscription,
             place: number,
             backlog: match self.position.max_bytes {
-                NO_TURN => Backlog::Hold,
+                NO_PERMIT => Backlog::Hold,
                 _ => Backlog::Check,
             },
             has_readers: self.position.has_readers,

@@ -1,6 +1,6 @@
-//! The partitions of one stream that wait for a turn, in one line for each limit.
+//! The partitions of one stream that wait for a permit, in one line for each limit.
 //!
-//! Invariants: a partition is in at most one line. A line requests one turn at a time, so the cost of
+//! Invariants: a partition is in at most one line. A line requests one permit at a time, so the cost of
 //! waiting does not depend on its length.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
 use std::time::Duration;
 
-use super::{Limit, Throttles, Turn};
+use super::{Limit, Permit, Throttles};
 use klamm_base::time::Mono;
 
 /// Longest time without a look at the rates: they can change, and other streams return bytes.
@@ -32,10 +32,10 @@ pub struct Lines<K> {
 #[derive(Debug, Default)]
 struct Line<K> {
     waiting: BTreeMap<u64, K>,
-    /// The turn of the first partition.
-    requested: Option<Turn>,
-    /// Has a reference from each turn of this line.
-    turns: Arc<()>,
+    /// The permit of the first partition.
+    requested: Option<Permit>,
+    /// Has a reference from each permit of this line.
+    permits: Arc<()>,
     /// When to look at `requested` again.
     check_at: Mono,
 }
@@ -62,9 +62,9 @@ impl<K: Copy + Default + Ord> Lines<K> {
         Some(std::mem::take(&mut self.places).into_keys().collect())
     }
 
-    /// The turn of a partition, if it is due. Otherwise the partition joins the line, or keeps its
+    /// The permit of a partition, if it is due. Otherwise the partition joins the line, or keeps its
     /// place.
-    pub fn take_turn(&mut self, limit: Limit, key: K, now: Mono) -> Option<Turn> {
+    pub fn take_permit(&mut self, limit: Limit, key: K, now: Mono) -> Option<Permit> {
         if self.places.get(&key).is_none_or(|(at, _)| *at != limit) {
             self.leave(key);
             self.next_number += 1;
@@ -85,7 +85,7 @@ impl<K: Copy + Default + Ord> Lines<K> {
         }
     }
 
-    /// The partitions that can take their turn now: at most one of each line.
+    /// The partitions that can take their permit now: at most one of each line.
     pub fn all_due(&mut self, now: Mono) -> impl Iterator<Item = (Limit, K)> + use<K> {
         let due = |limit| Some((limit, self.due(limit, now)?));
         let due = [Limit::Listed, Limit::Reassignment].map(due);
@@ -103,8 +103,8 @@ impl<K: Copy + Default + Ord> Lines<K> {
         let first = *line.waiting.first_key_value()?.1;
         line.check_at = now + LONGEST_WAIT;
         let pacer = self.throttles.pacer(limit);
-        if line.requested.is_none() && Arc::strong_count(&line.turns) <= pacer.most_turns() {
-            line.requested = Some(pacer.request_turn(&line.turns, now));
+        if line.requested.is_none() && Arc::strong_count(&line.permits) <= pacer.most_permits() {
+            line.requested = Some(pacer.request_permit(&line.permits, now));
         }
         let wait = line.requested.as_ref()?.wait(now);
         if !wait.is_zero() {

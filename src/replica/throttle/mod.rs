@@ -2,12 +2,12 @@
 //!
 //! A node has one [`Throttles`] for what it sends as a leader, and one for what it receives as a
 //! follower. Each end of a stream queues its throttled partitions in [`Lines`]. The first partition of a
-//! line gets the next [`Turn`], which permits one read.
+//! line gets the next [`Permit`], which permits one read.
 //!
 //! Invariants:
 //! - a throttled partition stays in its stream and reports its progress. Only its records wait
-//! - a read is charged with its real size afterwards, so a large batch delays the next turns
-//! - turns are due in the order in which they were requested, so all streams get their share
+//! - a read is charged with its real size afterwards, so a large batch delays the next permits
+//! - permits are due in the order in which they were requested, so all streams get their share
 
 mod lines;
 mod pacer;
@@ -20,13 +20,13 @@ use std::sync::atomic::Ordering::{Relaxed, Release};
 
 pub use self::lines::Lines;
 use self::pacer::Pacer;
-pub use self::pacer::Turn;
+pub use self::pacer::Permit;
 use klamm_base::metrics::replication::ThrottleGauges;
 use klamm_base::time::Mono;
 
-/// The maximum bytes of a partition in the confirmation of a follower that waits for its turn. The leader then
+/// The maximum bytes of a partition in the confirmation of a follower that waits for its permit. The leader then
 /// sends only records that no throttle applies to.
-pub const NO_TURN: i32 = -1;
+pub const NO_PERMIT: i32 = -1;
 
 /// The two limits of one direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

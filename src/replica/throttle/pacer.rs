@@ -1,8 +1,8 @@
 //! One rate, shared by all streams of a node.
 //!
-//! Two counters grow: `earned` with time, and `reserved` with each requested turn. A turn is due when
+//! Two counters grow: `earned` with time, and `reserved` with each requested permit. A permit is due when
 //! `earned` reaches the value that `reserved` had before it. Corrections apply to `earned`, so they
-//! move all waiting turns alike.
+//! move all waiting permits alike.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use parking_lot::Mutex;
 
 use klamm_base::time::Mono;
 
-/// A turn permits the bytes of this time, but at most [`TURN_BYTES`].
-const TURN_TIME: Duration = Duration::from_millis(50);
-const TURN_BYTES: f64 = (1 << 20) as f64;
+/// A permit permits the bytes of this time, but at most [`PERMIT_BYTES`].
+const PERMIT_TIME: Duration = Duration::from_millis(50);
+const PERMIT_BYTES: f64 = (1 << 20) as f64;
 /// Unused rate is kept for this long, to make up for late timers and round trips.
 const BURST_TIME: Duration = Duration::from_millis(200);
-/// Most turns that one stream uses at the same time.
-const MOST_TURNS: usize = 8;
+/// Most permits that one stream uses at the same time.
+const MOST_PERMITS: usize = 8;
 /// Least time that the rate in the metrics covers.
 const RATE_WINDOW: Duration = Duration::from_secs(10);
 
@@ -38,11 +38,11 @@ struct Account {
 
 /// The right to one read. Dropping it returns the reserved bytes, so charge the real size first.
 #[derive(Debug)]
-pub struct Turn {
+pub struct Permit {
     pacer: Arc<Pacer>,
     position: f64,
     bytes: usize,
-    /// Lets the line count its turns.
+    /// Lets the line count its permits.
     _line: Arc<()>,
 }
 
@@ -74,20 +74,20 @@ impl Pacer {
         self.0.lock().rate.is_some()
     }
 
-    /// How many turns one stream may use at the same time. Each can be exceeded by a batch, so there
+    /// How many permits one stream may use at the same time. Each can be exceeded by a batch, so there
     /// are several only if one does not suffice for the rate.
-    pub(super) fn most_turns(&self) -> usize {
-        let turns = self.0.lock().bytes_in(BURST_TIME) / TURN_BYTES;
-        (turns as usize).clamp(1, MOST_TURNS)
+    pub(super) fn most_permits(&self) -> usize {
+        let permits = self.0.lock().bytes_in(BURST_TIME) / PERMIT_BYTES;
+        (permits as usize).clamp(1, MOST_PERMITS)
     }
 
-    pub(super) fn request_turn(self: &Arc<Self>, line: &Arc<()>, now: Mono) -> Turn {
+    pub(super) fn request_permit(self: &Arc<Self>, line: &Arc<()>, now: Mono) -> Permit {
         let mut account = self.0.lock();
         account.advance(now);
-        let bytes = account.bytes_in(TURN_TIME).clamp(1.0, TURN_BYTES) as usize;
+        let bytes = account.bytes_in(PERMIT_TIME).clamp(1.0, PERMIT_BYTES) as usize;
         let position = account.reserved;
         account.reserved += bytes as f64;
-        Turn {
+        Permit {
             pacer: self.clone(),
             position,
             bytes,
@@ -112,13 +112,13 @@ impl Pacer {
     }
 }
 
-impl Turn {
+impl Permit {
     /// The most bytes to read, unless the first batch is larger.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The time until the turn is due, if nothing changes.
+    /// The time until the permit is due, if nothing changes.
     pub(super) fn wait(&self, now: Mono) -> Duration {
         let mut account = self.pacer.0.lock();
         account.advance(now);
@@ -129,7 +129,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
         self.pacer.0.lock().earned += self.bytes as f64;
     }

@@ -132,7 +132,7 @@ fn assert_near(found: u64, expected: i64, what: &str) {
 
 #[test]
 fn rate_holds_for_any_batch_and_all_partitions_progress() {
-    // A turn has 500 bytes, and the largest batch takes one and a half seconds.
+    // A permit has 500 bytes, and the largest batch takes one and a half seconds.
     for (count, batch) in [(1, 300), (3, 15_000), (60, 2000)] {
         for rates in [(RATE, UNLIMITED), (UNLIMITED, RATE), (RATE, RATE)] {
             let what = format!("{count} partitions, batches of {batch}, rates {rates:?}");
@@ -242,7 +242,7 @@ fn streams_share_a_rate_evenly() {
     let mut streams = [0; 5].map(|bytes| (Lines::new(throttles.clone()), bytes));
     for now in (0..20_000).step_by(5).map(Mono::from_millis) {
         for (lines, bytes) in &mut streams {
-            if let Some(_turn) = lines.take_turn(Limit::Listed, 0, now) {
+            if let Some(_permit) = lines.take_permit(Limit::Listed, 0, now) {
                 throttles.count(Marks::default(), Some(Limit::Listed), 1500);
                 *bytes += 1500;
             }

@@ -65,7 +65,7 @@ struct Conversion {
 }
 
 #[derive(Serialize)]
-struct Answer<'a> {
+struct ResponseBody<'a> {
     offsets: Vec<Receipt<'a>>,
     key_schema_id: Option<i32>,
     value_schema_id: Option<i32>,
@@ -252,7 +252,7 @@ fn answer(outcomes: &[Outcome], [key_schema_id, value_schema_id]: [Option<i32>; 
             error: error.map(|it| it.message.as_str()),
         }
     });
-    let answer = Answer {
+    let answer = ResponseBody {
         offsets: receipts.collect(),
         key_schema_id,
         value_schema_id,

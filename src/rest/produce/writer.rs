@@ -36,7 +36,7 @@ const LEADER_CHECK: Duration = Duration::from_millis(250);
 /// quota waits for the rest of a longer pause itself.
 const THROTTLE_MAX: Duration = Duration::from_secs(10);
 /// A topic that was just created through another node may be unknown here for a moment.
-const NEW_TOPIC_PATIENCE: Duration = Duration::from_millis(500);
+const NEW_TOPIC_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What all requests of a node share.
 pub struct Producer {
@@ -90,8 +90,8 @@ impl Producer {
             let Some(error) = send(caller, &current, batches, &mut queues, &mut lease).await else {
                 continue;
             };
-            let patience = caller.client().options().operation_timeout;
-            if Instant::now() >= *deadline.get_or_insert(began + patience) {
+            let timeout = caller.client().options().operation_timeout;
+            if Instant::now() >= *deadline.get_or_insert(began + timeout) {
                 let message = format!("{error}; the record may or may not have been written");
                 queues.give_up(Error::new(50003, message));
                 return Ok(queues.into_outcomes());
@@ -133,7 +133,7 @@ async fn find_or_create(caller: &Caller, name: &str) -> Result<Arc<TopicImage>, 
     }
     let mut retry = match broker.config().log.auto_create_topics_enable {
         true => caller.client().retry(),
-        false => Retry::new(NEW_TOPIC_PATIENCE),
+        false => Retry::new(NEW_TOPIC_TIMEOUT),
     };
     loop {
         let asked = Box::pin(caller.client().try_topic(name, true)).await;

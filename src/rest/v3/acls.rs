@@ -7,7 +7,7 @@ use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::protocol::StrBytes;
 use serde::Deserialize;
 
-use super::call::{Answer, Call, check};
+use super::call::{Call, CallResult, check};
 use super::resource::{List, Object, with_location};
 use klamm_base::metadata::access::{
     Acl, AclFilter, AclOperation, AclPermission, AclResource, AclResourceType, PatternType,
@@ -56,7 +56,7 @@ enum Choice {
     Permission,
 }
 
-pub async fn search(_: Arc<()>, request: Request) -> Answer {
+pub async fn search(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let filter = Rule::in_query(&call.request, "ANY")?;
     let request = DescribeAclsRequest::default()
@@ -85,7 +85,7 @@ pub async fn search(_: Arc<()>, request: Request) -> Answer {
 }
 
 /// The filter must name all four choices, so that a bare DELETE removes nothing.
-pub async fn delete(_: Arc<()>, request: Request) -> Answer {
+pub async fn delete(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let filter = Rule::in_query(&call.request, "unspecified")?;
     let filter = DeleteAclsFilter::default()
@@ -113,7 +113,7 @@ pub async fn delete(_: Arc<()>, request: Request) -> Answer {
     listed(&call, List::after(""), rules)
 }
 
-pub async fn create(_: Arc<()>, request: Request) -> Answer {
+pub async fn create(_: Arc<()>, request: Request) -> CallResult {
     let mut call = Call::new(request)?;
     let rule = Rule::new(call.body().await?, false)?;
     let url = rule.url(&call);
@@ -122,7 +122,7 @@ pub async fn create(_: Arc<()>, request: Request) -> Answer {
     Ok(with_location(&url, created))
 }
 
-pub async fn create_batch(_: Arc<()>, request: Request) -> Answer {
+pub async fn create_batch(_: Arc<()>, request: Request) -> CallResult {
     let mut call = Call::new(request)?;
     let NewAcls { data } = call.body().await?;
     let rules: Result<_, _> = data.into_iter().map(|it| Rule::new(it, false)).collect();
@@ -143,7 +143,7 @@ async fn store(call: &Call, rules: Vec<Rule>) -> Result<(), Error> {
     Ok(())
 }
 
-fn listed(call: &Call, list: List, mut rules: Vec<Rule>) -> Answer {
+fn listed(call: &Call, list: List, mut rules: Vec<Rule>) -> CallResult {
     rules.sort();
     Ok(list.response(rules.iter().map(|rule| rule.shown(call))))
 }

@@ -16,7 +16,7 @@ use klamm_client::{Client, ClusterMetadata};
 use klamm_web::header::{HeaderValue, WARNING};
 use klamm_web::{Error, Request, Response, media, response};
 
-pub type Answer = Result<Response, Error>;
+pub type CallResult = Result<Response, Error>;
 
 pub struct Call {
     pub request: Request,

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::call::{Answer, Call, not_found};
+use super::call::{Call, CallResult, not_found};
 use super::resource::List;
 use klamm_client::metadata::Broker;
 use klamm_web::Request;
 
-pub async fn clusters(_: Arc<()>, request: Request) -> Answer {
+pub async fn clusters(_: Arc<()>, request: Request) -> CallResult {
     const KIND: &str = "KafkaCluster";
     let call = Call::new(request)?;
     let place = &call.cluster;
@@ -30,7 +30,7 @@ pub async fn clusters(_: Arc<()>, request: Request) -> Answer {
     })
 }
 
-pub async fn brokers(_: Arc<()>, request: Request) -> Answer {
+pub async fn brokers(_: Arc<()>, request: Request) -> CallResult {
     const KIND: &str = "KafkaBroker";
     let call = Call::new(request)?;
     let all = call.brokers().await?.brokers;

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::call::{Answer, Call, config_value, warned};
+use super::call::{Call, CallResult, config_value, warned};
 use super::resource::{List, Object, Place};
 use klamm_base::config::describe::is_listed_only_if_set;
 use klamm_client::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
@@ -50,7 +50,7 @@ struct TopicChanges {
     configs: Vec<Change>,
 }
 
-pub async fn get(_: Arc<()>, request: Request) -> Answer {
+pub async fn get(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let owner = Owner::in_path(&call).await?;
     let entries = owner.entries(&call).await?;
@@ -61,7 +61,7 @@ pub async fn get(_: Arc<()>, request: Request) -> Answer {
     Ok(owner.shown(owner.find(&entries, name)?).response())
 }
 
-pub async fn of_all_brokers(_: Arc<()>, request: Request) -> Answer {
+pub async fn of_all_brokers(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let mut list = List::new(BROKER_KIND, call.cluster.below("brokers/-/configs"));
     for id in call.brokers().await?.brokers.into_keys() {
@@ -72,7 +72,7 @@ pub async fn of_all_brokers(_: Arc<()>, request: Request) -> Answer {
 }
 
 /// A stream, because each topic adds about 20 KB.
-pub async fn of_all_topics(_: Arc<()>, request: Request) -> Answer {
+pub async fn of_all_topics(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let topics = call.topics().await?.filter(|topic| !topic.internal);
     let names: Vec<_> = topics.map(|topic| topic.name).collect();
@@ -91,7 +91,7 @@ pub async fn of_all_topics(_: Arc<()>, request: Request) -> Answer {
     }))
 }
 
-pub async fn set(_: Arc<()>, request: Request) -> Answer {
+pub async fn set(_: Arc<()>, request: Request) -> CallResult {
     let mut call = Call::new(request)?;
     let owner = Owner::in_path(&call).await?;
     let NewValue { value } = call.body().await?;
@@ -102,7 +102,7 @@ pub async fn set(_: Arc<()>, request: Request) -> Answer {
         .await
 }
 
-pub async fn reset(_: Arc<()>, request: Request) -> Answer {
+pub async fn reset(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let owner = Owner::in_path(&call).await?;
     let name = call.request.param("name").to_owned();
@@ -111,7 +111,7 @@ pub async fn reset(_: Arc<()>, request: Request) -> Answer {
     owner.apply(&call, &change, false).await
 }
 
-pub async fn alter(_: Arc<()>, request: Request) -> Answer {
+pub async fn alter(_: Arc<()>, request: Request) -> CallResult {
     let mut call = Call::new(request)?;
     let owner = Owner::in_path(&call).await?;
     let body: Changes<Change> = call.body().await?;
@@ -122,7 +122,7 @@ pub async fn alter(_: Arc<()>, request: Request) -> Answer {
 }
 
 /// An unknown topic or key fails the call before any change. Otherwise, each topic has its own result.
-pub async fn alter_topics(_: Arc<()>, request: Request) -> Answer {
+pub async fn alter_topics(_: Arc<()>, request: Request) -> CallResult {
     let mut call = Call::new(request)?;
     let body: Changes<TopicChanges> = call.body().await?;
     let mut checked = Vec::new();
@@ -223,7 +223,12 @@ impl Owner {
         Ok(())
     }
 
-    async fn change(&self, call: &Call, changes: &[ConfigChange], validate_only: bool) -> Answer {
+    async fn change(
+        &self,
+        call: &Call,
+        changes: &[ConfigChange],
+        validate_only: bool,
+    ) -> CallResult {
         // The defaults list only the keys that are set.
         if self.resource != ConfigResource::BrokerDefault {
             self.check_keys(call, changes).await?;
@@ -231,7 +236,12 @@ impl Owner {
         self.apply(call, changes, validate_only).await
     }
 
-    async fn apply(&self, call: &Call, changes: &[ConfigChange], validate_only: bool) -> Answer {
+    async fn apply(
+        &self,
+        call: &Call,
+        changes: &[ConfigChange],
+        validate_only: bool,
+    ) -> CallResult {
         let loss = call.client.loss_of_changes(&self.resource, changes).await;
         let altering = call
             .client

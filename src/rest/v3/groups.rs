@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::StreamExt;
 
-use super::call::{Answer, Call, not_found};
+use super::call::{Call, CallResult, not_found};
 use super::resource::{List, Object, Place};
 use klamm_base::ids::TopicPartition;
 use klamm_client::bounds::known_bounds;
@@ -29,7 +29,7 @@ struct Lag {
     instance_id: Option<String>,
 }
 
-pub async fn list(_: Arc<()>, request: Request) -> Answer {
+pub async fn list(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let mut groups = call.client.list_groups().await?;
     groups.retain(|it| ["", "consumer"].contains(&it.protocol_type.as_str()));
@@ -47,13 +47,13 @@ pub async fn list(_: Arc<()>, request: Request) -> Answer {
     Ok(list.response([]))
 }
 
-pub async fn get(_: Arc<()>, request: Request) -> Answer {
+pub async fn get(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let id = call.request.param("consumer_group_id");
     Ok(shown(&call, id.into()).await?.response())
 }
 
-pub async fn consumers(_: Arc<()>, request: Request) -> Answer {
+pub async fn consumers(_: Arc<()>, request: Request) -> CallResult {
     const KIND: &str = "KafkaConsumer";
     let call = Call::new(request)?;
     let (mut group, parent) = in_path(&call).await?;
@@ -73,7 +73,7 @@ pub async fn consumers(_: Arc<()>, request: Request) -> Answer {
     Ok(list.response(group.members.iter().map(shown)))
 }
 
-pub async fn assignments(_: Arc<()>, request: Request) -> Answer {
+pub async fn assignments(_: Arc<()>, request: Request) -> CallResult {
     const KIND: &str = "KafkaConsumerAssignment";
     let call = Call::new(request)?;
     let (group, place) = in_path(&call).await?;
@@ -95,7 +95,7 @@ pub async fn assignments(_: Arc<()>, request: Request) -> Answer {
     }
 }
 
-pub async fn lags(_: Arc<()>, request: Request) -> Answer {
+pub async fn lags(_: Arc<()>, request: Request) -> CallResult {
     const KIND: &str = "KafkaConsumerLag";
     let call = Call::new(request)?;
     let (lags, place) = lags_in_path(&call).await?;
@@ -114,7 +114,7 @@ pub async fn lags(_: Arc<()>, request: Request) -> Answer {
     Ok(shown(found).response())
 }
 
-pub async fn lag_summary(_: Arc<()>, request: Request) -> Answer {
+pub async fn lag_summary(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let (lags, place) = lags_in_path(&call).await?;
     let (most, total) = (&lags[0], lags.iter().map(Lag::lag).sum::<i64>());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::call::{Answer, Call, not_found};
+use super::call::{Call, CallResult, not_found};
 use super::resource::{List, Object, Place};
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_client::bounds::bounds;
@@ -13,7 +13,7 @@ use klamm_web::{Error, Request};
 
 const REPLICA_KIND: &str = "KafkaReplica";
 
-pub async fn get(_: Arc<()>, request: Request) -> Answer {
+pub async fn get(_: Arc<()>, request: Request) -> CallResult {
     const KIND: &str = "KafkaPartition";
     let call = Call::new(request)?;
     let topic = call.topic().await?;
@@ -33,7 +33,7 @@ pub async fn get(_: Arc<()>, request: Request) -> Answer {
     Ok(list.response(topic.partitions.iter().map(shown)))
 }
 
-pub async fn offsets(_: Arc<()>, request: Request) -> Answer {
+pub async fn offsets(_: Arc<()>, request: Request) -> CallResult {
     const BOTH: &str = "earliest_and_latest";
     let call = Call::new(request)?;
     let offset_type = call.request.non_empty_query("offset_type");
@@ -60,7 +60,7 @@ pub async fn offsets(_: Arc<()>, request: Request) -> Answer {
     Ok(offsets.response())
 }
 
-pub async fn replicas(_: Arc<()>, request: Request) -> Answer {
+pub async fn replicas(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let topic = call.topic().await?;
     let partition = in_path(&call, &topic)?;
@@ -79,7 +79,7 @@ pub async fn replicas(_: Arc<()>, request: Request) -> Answer {
     }
 }
 
-pub async fn replicas_of_broker(_: Arc<()>, request: Request) -> Answer {
+pub async fn replicas_of_broker(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let id = call.broker().await?.expect("the route has a broker");
     let mut list = List::new(
@@ -98,7 +98,7 @@ pub async fn replicas_of_broker(_: Arc<()>, request: Request) -> Answer {
     Ok(list.response([]))
 }
 
-pub async fn reassignments(_: Arc<()>, request: Request) -> Answer {
+pub async fn reassignments(_: Arc<()>, request: Request) -> CallResult {
     const KIND: &str = "KafkaReassignment";
     let call = Call::new(request)?;
     let all = call.client.reassignments().await?;

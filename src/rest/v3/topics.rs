@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::call::{Answer, Call, config_value, invalid_payload, warned};
+use super::call::{Call, CallResult, config_value, invalid_payload, warned};
 use super::resource::{List, Object, with_location};
 use crate::spelling::{number, required_number};
 use klamm_base::ids::BrokerId;
@@ -44,7 +44,7 @@ struct NewCount {
     partitions_count: i32,
 }
 
-pub async fn get(_: Arc<()>, request: Request) -> Answer {
+pub async fn get(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     if call.request.optional_param("topic_name").is_some() {
         return Ok(existing(&call, &call.topic().await?).response());
@@ -54,7 +54,7 @@ pub async fn get(_: Arc<()>, request: Request) -> Answer {
     Ok(list.response(topics.map(|topic| existing(&call, &topic))))
 }
 
-pub async fn create(_: Arc<()>, request: Request) -> Answer {
+pub async fn create(_: Arc<()>, request: Request) -> CallResult {
     let mut call = Call::new(request)?;
     let new: NewTopic = call.body().await?;
     let (name, validate_only) = (new.topic_name.clone(), new.validate_only == Some(true));
@@ -80,7 +80,7 @@ pub async fn create(_: Arc<()>, request: Request) -> Answer {
     Ok(with_location(&url, response::with_status(status, created)))
 }
 
-pub async fn add_partitions(_: Arc<()>, request: Request) -> Answer {
+pub async fn add_partitions(_: Arc<()>, request: Request) -> CallResult {
     let mut call = Call::new(request)?;
     let NewCount { partitions_count } = call.body().await?;
     let name = call.request.param("topic_name");
@@ -90,7 +90,7 @@ pub async fn add_partitions(_: Arc<()>, request: Request) -> Answer {
     Ok(existing(&call, &call.topic().await?).response())
 }
 
-pub async fn delete(_: Arc<()>, request: Request) -> Answer {
+pub async fn delete(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let name = call.request.param("topic_name");
     let loss = call.client.loss_of_topics(&[name]).await;

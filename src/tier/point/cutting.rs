@@ -29,11 +29,11 @@ use klamm_storage::Cut;
 /// Without a request for this time, a node abandons its cut.
 const SILENCE: Duration = Duration::from_secs(30);
 /// The longest wait for the lock of a partition, whose holder may be waiting for a disk.
-const LOCK_PATIENCE: Duration = Duration::from_millis(500);
+const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
 /// The longest wait for the replicas to confirm the records of the cut.
-const REPLICAS_PATIENCE: Duration = Duration::from_secs(10);
+const REPLICAS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait of a deletion of records. After it, the partition has no part in the restore point.
-const DELETION_PATIENCE: Duration = Duration::from_secs(10);
+const DELETION_TIMEOUT: Duration = Duration::from_secs(10);
 const DELETION_POLL: Duration = Duration::from_millis(5);
 
 /// The leader epoch and the log end of each partition.
@@ -212,12 +212,12 @@ impl Tier {
             let topics = tier.broker.replicas.topics().into_iter();
             let topics =
                 topics.filter(|it| it.config().is_uploaded() && step_of(it.name()) == step);
-            let mut patience = LOCK_PATIENCE;
+            let mut timeout = LOCK_TIMEOUT;
             let mut logs = Vec::new();
             for partition in topics.flat_map(|topic| topic.partitions()).flatten() {
                 let began = std::time::Instant::now();
-                let cut = partition.begin_cut(patience);
-                patience = patience.saturating_sub(began.elapsed());
+                let cut = partition.begin_cut(timeout);
+                timeout = timeout.saturating_sub(began.elapsed());
                 logs.push((partition, cut));
             }
             tier.note_cuts(id, logs);
@@ -305,7 +305,7 @@ impl Tier {
             let cutting = self.points.cutting.lock();
             let is_late = cutting
                 .began
-                .is_some_and(|at| at.elapsed() > REPLICAS_PATIENCE);
+                .is_some_and(|at| at.elapsed() > REPLICAS_TIMEOUT);
             for (folder, (_, cut)) in &cutting.waiting {
                 let led = all.get_mut(folder);
                 let led = led.filter(|it| it.state.led_since <= cut.leader_epoch);
@@ -349,7 +349,7 @@ impl Tier {
         }
         let (tier, deadline) = (
             self.clone(),
-            deadline.min(Instant::now() + DELETION_PATIENCE),
+            deadline.min(Instant::now() + DELETION_TIMEOUT),
         );
         Some(Box::pin(async move {
             while tier.is_cutting(&folders) && Instant::now() < deadline {

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::taking::{MAX_PROBLEMS, failed, is_complete, obstacle_of};
 use super::{STEP_TIMEOUT, nodes_of, request};
 use crate::Tier;
-use crate::restore::{self, OnProgress, Progress, Wish};
+use crate::restore::{self, OnProgress, Progress, RestoreOptions};
 use crate::store::StoreError;
 use klamm_base::events::{Actor, Event, Kind};
 use klamm_base::ids::{LeaderEpoch, NO_LEADER, TimestampMs, TopicId};
@@ -34,7 +34,7 @@ const MAX_VERIFICATIONS: usize = 2;
 const POLL: Duration = Duration::from_millis(10);
 const SWEEP_POLL: Duration = Duration::from_millis(100);
 /// A purge gives up if no partition has finished its sweep for this time.
-const SWEEP_PATIENCE: Duration = Duration::from_secs(600);
+const SWEEP_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
 pub(super) struct Requests(HashMap<Uuid, Request>);
@@ -288,7 +288,7 @@ impl Tier {
                 _ if left == 0 && has_same_leaders() => return Ok(()),
                 _ if left == 0 => return Err(failed("a leader has changed")),
                 Some(why) if progress.1.elapsed() > STEP_TIMEOUT * 4 => return Err(failed(why)),
-                _ if progress.1.elapsed() > SWEEP_PATIENCE || !self.is_keeper() => {
+                _ if progress.1.elapsed() > SWEEP_TIMEOUT || !self.is_keeper() => {
                     return Err(failed("it makes no progress"));
                 }
                 _ => sleep(SWEEP_POLL).await,
@@ -331,10 +331,11 @@ impl Tier {
         self.read_catalog()
             .await
             .map_err(|error| error.to_string())?;
-        let wish = Wish::at(at, self.broker.record_time()).map_err(|error| error.with_advice())?;
+        let options = RestoreOptions::at(at, self.broker.record_time())
+            .map_err(|error| error.with_advice())?;
         let tier = self.clone();
         let rate = Arc::new(move || tier.broker.config().bucket.fetch_rate);
-        let verified = restore::verify(objects, wish, rate, on_progress).await;
+        let verified = restore::verify(objects, options, rate, on_progress).await;
         let mut verified = verified.map_err(|error| error.with_advice())?;
         verified.outcome.problems.truncate(MAX_PROBLEMS);
         if self.is_keeper() && at.is_none() && !verified.suspects.is_empty() {
@@ -350,8 +351,8 @@ impl Tier {
 
     /// Takes a restore point before this node stops, and says in the log what the backup lacks. Any node may be the
     /// last one that can: several may stop at once, and without a majority, nothing is committed.
-    pub async fn before_stop(self: &Arc<Self>, patience: Duration) {
-        let deadline = Instant::now() + patience;
+    pub async fn before_stop(self: &Arc<Self>, time_limit: Duration) {
+        let deadline = Instant::now() + time_limit;
         if self.is_temporary || !self.has_bucket(&self.broker.metadata.image()) {
             return;
         }
@@ -377,7 +378,7 @@ impl Tier {
                 .unwrap_or_else(|| "the cluster has no active controller".into()),
             Err(_) => format!(
                 "the uploads have not ended within {} s",
-                patience.as_secs_f32()
+                time_limit.as_secs_f32()
             ),
         };
         let described = self.describe_here();

@@ -39,7 +39,7 @@ const IDLE_POLL: Duration = Duration::from_millis(500);
 /// The pause between two questions about the uploads doubles from the first to the second.
 const REPORT_POLL: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(200)];
 /// A slow upload delays the restore point of the other partitions for the interval, and at least this time.
-const LEAST_PATIENCE: Duration = Duration::from_secs(60);
+const MIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The least time between two checks in the bucket. A backup is late only after a minute.
 const CHECK_SPACING: Duration = Duration::from_secs(30);
 const SCAN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -386,7 +386,7 @@ impl Tier {
             self.points.keeper.lock().left_bytes = left;
             assembly.follow(&self.broker.metadata.image());
             let is_asked = self.points.requests.lock().is_serving();
-            if !is_asked && patient_since.elapsed() > self.interval().max(LEAST_PATIENCE) {
+            if !is_asked && patient_since.elapsed() > self.interval().max(MIN_TIMEOUT) {
                 // Otherwise, a new cut would only have to wait longer.
                 if assembly.coordinators.is_none() || self.may_leave_behind(assembly, earlier).await
                 {

@@ -74,7 +74,7 @@ pub enum Lookup {
 }
 
 /// What a new item needs.
-pub struct Wish {
+pub struct ItemOptions {
     pub key: Key,
     pub pool: Pool,
     pub bytes: usize,
@@ -241,22 +241,22 @@ impl Cache {
     /// Makes room and marks the item as loading. Without room, `signal` is raised when there may be some.
     pub fn admit(
         &mut self,
-        wish: &Wish,
+        options: &ItemOptions,
         limit: usize,
         signal: Option<&Arc<Signal>>,
         now: Mono,
     ) -> Option<Charge> {
         // Only one huge batch fits at a time, and it leaves room for the manifest and index of its reader.
-        let is_records = first_chunk(wish.key).is_some();
-        let bytes = wish
+        let is_records = first_chunk(options.key).is_some();
+        let bytes = options
             .bytes
             .min(if is_records { limit / 2 } else { usize::MAX })
             + OVERHEAD;
-        if self.downloads >= MAX_DOWNLOADS || !self.make_room(wish.pool, bytes, limit, now) {
+        if self.downloads >= MAX_DOWNLOADS || !self.make_room(options.pool, bytes, limit, now) {
             register(&mut self.memory.waiting.lock(), signal);
             return None;
         }
-        self.memory.used[wish.pool as usize].fetch_add(bytes, Ordering::AcqRel);
+        self.memory.used[options.pool as usize].fetch_add(bytes, Ordering::AcqRel);
         self.memory
             .records
             .fetch_add(if is_records { bytes } else { 0 }, Ordering::AcqRel);
@@ -264,17 +264,17 @@ impl Cache {
         register(&mut waiting, signal);
         let slot = Slot {
             state: State::Loading(waiting),
-            pool: wish.pool,
-            chunks_end: wish.chunks_end,
-            depth: wish.depth,
+            pool: options.pool,
+            chunks_end: options.chunks_end,
+            depth: options.depth,
             keep_until: now,
         };
-        let before = self.slots.insert(wish.key, slot);
+        let before = self.slots.insert(options.key, slot);
         assert!(before.is_none(), "readers share one download");
         self.downloads += 1;
         Some(Charge {
             memory: self.memory.clone(),
-            pool: wish.pool,
+            pool: options.pool,
             bytes,
             is_records,
         })
@@ -427,18 +427,18 @@ mod tests {
         signal: Option<&Arc<Signal>>,
         now: Mono,
     ) -> bool {
-        let wish = Wish {
+        let options = ItemOptions {
             key: key(chunk),
             pool,
             bytes: SPAN,
             chunks_end: chunk + 1,
             depth: 0,
         };
-        let charge = cache.admit(&wish, LIMIT, signal, now);
+        let charge = cache.admit(&options, LIMIT, signal, now);
         assert!(cache.used() <= LIMIT);
         let records = Some(Content::Records(vec![0; SPAN].into()));
         charge
-            .map(|charge| cache.finish(wish.key, records, chunk + 1, charge, now))
+            .map(|charge| cache.finish(options.key, records, chunk + 1, charge, now))
             .is_some()
     }
 

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
-use self::cache::{Cache, Content, Item, Key, Lookup, Pool, Wish};
+use self::cache::{Cache, Content, Item, ItemOptions, Key, Lookup, Pool};
 use self::download::Download;
 use crate::Tier;
 use crate::format::index::Index;
@@ -252,14 +252,14 @@ impl Reader<'_> {
             Lookup::Failed => return Err(ErrorCode::KafkaStorageError),
             Lookup::Loading => {}
             Lookup::Absent => {
-                let wish = Wish {
+                let options = ItemOptions {
                     key,
                     pool: Pool::Needed,
                     bytes,
                     chunks_end: 0,
                     depth: 0,
                 };
-                self.start(&wish, offsets, None, page.cloned());
+                self.start(&options, offsets, None, page.cloned());
             }
         }
         Ok(None)
@@ -322,7 +322,7 @@ impl Reader<'_> {
         let bytes = index.chunks[first..end]
             .iter()
             .map(|chunk| chunk.len as usize);
-        let wish = Wish {
+        let options = ItemOptions {
             key,
             pool,
             bytes: bytes.sum(),
@@ -330,7 +330,7 @@ impl Reader<'_> {
             depth,
         };
         self.start(
-            &wish,
+            &options,
             index.offsets(first..first + 1),
             Some((index.clone(), end)),
             None,
@@ -340,19 +340,19 @@ impl Reader<'_> {
 
     fn start(
         &mut self,
-        wish: &Wish,
+        options: &ItemOptions,
         offsets: Range<Offset>,
         span: Option<(Arc<Index>, usize)>,
         page: Option<Entry>,
     ) -> bool {
-        let Some(charge) = self
-            .cache
-            .admit(wish, self.tier.cache_limit(), self.signal, self.now)
+        let Some(charge) =
+            self.cache
+                .admit(options, self.tier.cache_limit(), self.signal, self.now)
         else {
             return false;
         };
         let download = Download {
-            key: wish.key,
+            key: options.key,
             partition: self.range.partition.clone(),
             offsets,
             span,

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
+use super::options::RestoreOptions;
 use super::partition::{Asked, Base, PlannedPartition};
 use super::snapshots::{first_intact, refused};
-use super::wish::Wish;
 use super::{OnProgress, Progress, RestoreError};
 use crate::catalog::Catalog;
 use crate::changes::config_of;
@@ -40,10 +40,10 @@ impl Basis {
     pub(super) async fn read(
         objects: &Objects,
         catalog: &Catalog,
-        wish: &Wish,
+        options: &RestoreOptions,
     ) -> Result<Self, RestoreError> {
-        let mut names = catalog.up_to(wish.at);
-        names.retain(|name| wish.last_snapshot.is_none_or(|last| name.number <= last));
+        let mut names = catalog.up_to(options.at);
+        names.retain(|name| options.last_snapshot.is_none_or(|last| name.number <= last));
         let token = names.first().map(|name| name.token);
         let of_owner = names.iter().take_while(|name| Some(name.token) == token);
         let points: Vec<SnapshotName> = of_owner.filter(|name| name.is_point()).copied().collect();
@@ -51,8 +51,8 @@ impl Basis {
         let mut point = None;
         if !points.is_empty() {
             point = Some(first_intact(objects, &points, &mut damaged).await?);
-        } else if !wish.is_latest
-            && wish.at.is_some()
+        } else if !options.is_latest
+            && options.at.is_some()
             && let Some(oldest) = catalog.points().find(|name| Some(name.token) == token)
         {
             return Err(refused(
@@ -63,7 +63,7 @@ impl Basis {
                 "choose a later time, or add --latest for what the bucket still has of the earlier uploads",
             ));
         }
-        let takes_all = wish.is_latest || point.is_none();
+        let takes_all = options.is_latest || point.is_none();
         let (name, snapshot) = match &point {
             Some((name, snapshot)) if !takes_all || *name == names[0] => (*name, snapshot.clone()),
             _ => first_intact(objects, &names, &mut damaged).await?,
@@ -93,8 +93,12 @@ impl Basis {
         self.point.as_ref().map(|(name, _)| *name)
     }
 
-    /// A time for [`Wish::at`] that gives these partitions again.
-    pub(super) fn time_of(&self, wish: &Wish, partitions: &[PlannedPartition]) -> TimestampMs {
+    /// A time for [`RestoreOptions::at`] that gives these partitions again.
+    pub(super) fn time_of(
+        &self,
+        options: &RestoreOptions,
+        partitions: &[PlannedPartition],
+    ) -> TimestampMs {
         if !self.takes_all {
             return self.name.time;
         }
@@ -102,7 +106,8 @@ impl Basis {
             .iter()
             .filter_map(|partition| partition.manifest.as_ref());
         let written = manifests.filter_map(|manifest| Some(manifest.origin.as_ref()?.written_ms));
-        wish.at
+        options
+            .at
             .unwrap_or_else(|| written.fold(self.name.time, TimestampMs::max))
     }
 
@@ -110,7 +115,7 @@ impl Basis {
     pub(super) async fn plan(
         &self,
         objects: &Objects,
-        wish: &Wish,
+        options: &RestoreOptions,
         is_chosen: impl Fn(&TopicImage) -> bool,
         on_progress: &OnProgress,
     ) -> Result<Vec<PlannedPartition>, RestoreError> {
@@ -118,7 +123,7 @@ impl Basis {
         let settings = ClusterSettings::of(NO_LEADER, &Settings::default(), image).settings;
         let chosen = image.topics().iter().filter(|topic| is_chosen(topic));
         let asked = chosen
-            .flat_map(|topic| self.ask(topic, &settings, wish))
+            .flat_map(|topic| self.ask(topic, &settings, options))
             .collect();
         plan_all(objects, asked, on_progress).await
     }
@@ -127,7 +132,7 @@ impl Basis {
         &'a self,
         topic: &Arc<TopicImage>,
         settings: &Settings,
-        wish: &'a Wish,
+        options: &'a RestoreOptions,
     ) -> Vec<Asked<'a>> {
         let image = &self.snapshot.image;
         let is_uploaded = config_of(settings, image, &topic.name).is_uploaded();
@@ -173,7 +178,7 @@ impl Basis {
                     self.snapshot.complete_ms
                 },
                 time: self.name.time,
-                wish,
+                options,
             }
         });
         asked.collect()

@@ -7,8 +7,8 @@ use futures_util::StreamExt;
 
 use super::basis::Basis;
 use super::offsets::GroupProgress;
+use super::options::RestoreOptions;
 use super::partition::PlannedPartition;
-use super::wish::Wish;
 use super::{OnProgress, RestoreError};
 use crate::catalog::Catalog;
 use crate::fetch::if_intact;
@@ -33,7 +33,11 @@ pub struct GroupLogs {
 
 impl GroupLogs {
     /// Later progress could be ahead of the output of its group, so only the restore point counts if there is one.
-    pub async fn plan(objects: &Objects, basis: &Basis, wish: &Wish) -> Result<Self, RestoreError> {
+    pub async fn plan(
+        objects: &Objects,
+        basis: &Basis,
+        options: &RestoreOptions,
+    ) -> Result<Self, RestoreError> {
         let of_point = basis
             .point
             .clone()
@@ -44,7 +48,7 @@ impl GroupLogs {
             Arc::new(drop),
         );
         Ok(Self {
-            partitions: basis.plan(objects, wish, is_chosen, &quiet).await?,
+            partitions: basis.plan(objects, options, is_chosen, &quiet).await?,
             image: basis.snapshot.image.clone(),
         })
     }
@@ -123,9 +127,12 @@ pub(crate) async fn left_out_endings(
             continue;
         }
         let reading = async {
-            let logs =
-                GroupLogs::plan(objects, &Basis::of_point(*name, snapshot), &Wish::default())
-                    .await?;
+            let logs = GroupLogs::plan(
+                objects,
+                &Basis::of_point(*name, snapshot),
+                &RestoreOptions::default(),
+            )
+            .await?;
             let positions = logs
                 .positions(objects, &endings.keys().copied().collect())
                 .await?;

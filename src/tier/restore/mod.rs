@@ -13,6 +13,7 @@ mod later;
 mod logs;
 mod markers;
 mod offsets;
+mod options;
 mod partition;
 mod pieces;
 mod plan;
@@ -22,7 +23,6 @@ mod snapshots;
 mod tests;
 mod topic;
 mod verify;
-mod wish;
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -35,14 +35,14 @@ pub use self::groups::GroupLogs;
 pub(crate) use self::groups::{NEVER_DELETED, left_out_endings};
 pub use self::later::ReturningAccess;
 use self::logs::Logs;
+pub use self::options::RestoreOptions;
+pub(crate) use self::options::check_room;
 pub use self::partition::PlannedPartition;
 pub use self::pieces::Piece;
 pub use self::plan::Plan;
 use self::resume::Attempt;
 pub use self::topic::{Found, Origin, TopicPlan};
 pub use self::verify::{Rate, Verified};
-pub use self::wish::Wish;
-pub(crate) use self::wish::check_room;
 use crate::format::names::Check;
 use crate::store::{Objects, StoreError};
 use klamm_base::config::protection;
@@ -121,7 +121,7 @@ pub struct Restored {
     pub cluster_id: String,
     /// Committed offsets of groups that were above the end of their partitions.
     pub lowered_offsets: usize,
-    /// Objects that were left out of downloads, with [`Wish::accepts_missing`].
+    /// Objects that were left out of downloads, with [`RestoreOptions::accepts_missing`].
     pub skipped: Vec<String>,
 }
 
@@ -186,10 +186,10 @@ fn write_file(disk: &dyn Disk, dir: &Path, name: &str, text: &str) -> Result<(),
 /// Not an `async fn`: its body would be compiled in the commands, which are not optimized.
 pub fn plan(
     objects: Objects,
-    wish: Wish,
+    options: RestoreOptions,
     on_progress: OnProgress,
 ) -> BoxFuture<'static, Result<Plan, RestoreError>> {
-    Box::pin(async move { Plan::read(&objects, wish, &on_progress).await })
+    Box::pin(async move { Plan::read(&objects, options, &on_progress).await })
 }
 
 pub fn write(
@@ -249,12 +249,12 @@ pub fn list(
 
 pub fn verify(
     objects: Objects,
-    wish: Wish,
+    options: RestoreOptions,
     rate: Rate,
     on_progress: OnProgress,
 ) -> BoxFuture<'static, Result<Verified, RestoreError>> {
     Box::pin(async move {
-        let plan = Plan::read(&objects, wish, &on_progress).await?;
+        let plan = Plan::read(&objects, options, &on_progress).await?;
         verify::verify(
             &objects,
             &plan.basis,

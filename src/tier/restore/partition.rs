@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::wish::Wish;
+use super::options::RestoreOptions;
 use crate::fetch::{Tree, if_intact};
 use crate::format::manifest::{Manifest, Unmarked};
 use crate::format::names::{Folder, Kind, Object};
@@ -43,7 +43,7 @@ pub struct PlannedPartition {
     uploaded: Range<Offset>,
     /// All records that were acknowledged before this time are restored; 0 if that is unknown.
     pub complete_ms: TimestampMs,
-    /// Objects that should be there. Without [`Wish::accepts_missing`], they prevent the restore.
+    /// Objects that should be there. Without [`RestoreOptions::accepts_missing`], they prevent the restore.
     pub missing: Vec<String>,
     pub(super) accepts_missing: bool,
     /// Where the first upload with a missing object begins.
@@ -79,7 +79,7 @@ pub(super) struct Asked<'a> {
     /// The time before which all records were uploaded, for a partition without `base`.
     pub snapshot_complete_ms: TimestampMs,
     pub time: TimestampMs,
-    pub wish: &'a Wish,
+    pub options: &'a RestoreOptions,
 }
 
 /// The partition in a restore point, or at the deletion of its topic.
@@ -113,16 +113,16 @@ impl Asked<'_> {
 
     /// Whether a manifest is of the cluster of the snapshot, and not after the wished time.
     fn admits(&self, manifest: &Manifest) -> bool {
-        let times = self.wish.at.zip(manifest.origin.as_ref());
+        let times = self.options.at.zip(manifest.origin.as_ref());
         self.is_of_cluster(manifest) && times.is_none_or(|(at, origin)| origin.written_ms <= at)
     }
 
     pub async fn plan(self, objects: &Objects) -> Result<PlannedPartition, StoreError> {
         // Coordinators read only their disks.
         let stays_in_bucket =
-            self.wish.is_temporary && !own_topics::is_own(&self.name.topic, SCHEMAS);
+            self.options.is_temporary && !own_topics::is_own(&self.name.topic, SCHEMAS);
         let mut planned = match &self.base {
-            Some(base) if stays_in_bucket && !self.takes_all && !self.wish.accepts_missing => {
+            Some(base) if stays_in_bucket && !self.takes_all && !self.options.accepts_missing => {
                 let mut planned = self.unread();
                 planned.take_base(base);
                 planned.summary = base.summary().cloned();
@@ -182,7 +182,7 @@ impl Asked<'_> {
             uploaded: 0..0,
             complete_ms: self.base.as_ref().map_or(0, |base| base.complete_ms),
             missing: Vec::new(),
-            accepts_missing: self.wish.accepts_missing,
+            accepts_missing: self.options.accepts_missing,
             first_gap: None,
             leftover: None,
             restore_end: self.restore_end,
@@ -229,7 +229,7 @@ impl Asked<'_> {
                 planned.take_newest(newest, self.deleted_before, &known);
             }
         }
-        if !takes_all || self.wish.at.is_some() {
+        if !takes_all || self.options.at.is_some() {
             planned.uploaded = self.uploaded(objects, &listing, known.sequence).await?;
         }
         planned.compare(&listing, known.sequence, &mut missing);
@@ -370,7 +370,7 @@ impl Asked<'_> {
         let lowest = committed.map_or(known.sequence + 1, |it| it.sequence);
         for _ in 0..MAX_ATTEMPTS {
             let earlier = self
-                .wish
+                .options
                 .at
                 .zip(chosen.as_ref())
                 .and_then(|(at, found)| replaced_after(at, found, listing));
@@ -399,7 +399,7 @@ impl Asked<'_> {
         while !range.is_empty() {
             let manifest = if_intact(objects.manifest(self.folder, names[at]).await)?;
             // Without a time, an unreadable manifest has records that the restore is asked for.
-            if manifest.map_or(self.wish.at.is_none(), |it| self.admits(&it)) {
+            if manifest.map_or(self.options.at.is_none(), |it| self.admits(&it)) {
                 range.end = at;
             } else {
                 range.start = at + 1;

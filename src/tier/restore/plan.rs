@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use super::basis::Basis;
 use super::later::{self, ReturningAccess};
+use super::options::RestoreOptions;
 use super::partition::PlannedPartition;
 use super::snapshots::{first_intact, read_catalog, refused};
 use super::verify::{Rate, verify};
-use super::wish::Wish;
 use super::{OnProgress, RestoreError, contents};
 use crate::catalog::Catalog;
 use crate::fetch::if_intact;
@@ -28,8 +28,8 @@ use klamm_base::own_topics::{self, SCHEMAS};
 use klamm_controller::ClusterSettings;
 
 pub struct Plan {
-    pub wish: Wish,
-    /// A time for [`Wish::at`] that gives this plan again.
+    pub options: RestoreOptions,
+    /// A time for [`RestoreOptions::at`] that gives this plan again.
     pub at: TimestampMs,
     pub basis: Basis,
     /// The last time of the bucket's former owner, and its topics that this snapshot lacks.
@@ -46,11 +46,11 @@ pub struct Plan {
 impl Plan {
     pub(super) async fn read(
         objects: &Objects,
-        wish: Wish,
+        options: RestoreOptions,
         on_progress: &OnProgress,
     ) -> Result<Self, RestoreError> {
         let catalog = read_catalog(objects).await?;
-        let basis = Basis::read(objects, &catalog, &wish).await?;
+        let basis = Basis::read(objects, &catalog, &options).await?;
         let names = catalog.up_to(None);
         let (newest_name, newest) = if names[0] == basis.name {
             (basis.name, basis.snapshot.clone())
@@ -60,7 +60,7 @@ impl Plan {
         let mut plan = Self {
             at: basis.name.time,
             former: former_topics(objects, &catalog, &basis).await?,
-            wish,
+            options,
             basis,
             partitions: Vec::new(),
             later_topics: Vec::new(),
@@ -71,13 +71,13 @@ impl Plan {
         let is_chosen = |topic: &TopicImage| plan.is_chosen(topic);
         plan.partitions = plan
             .basis
-            .plan(objects, &plan.wish, is_chosen, on_progress)
+            .plan(objects, &plan.options, is_chosen, on_progress)
             .await?;
-        if plan.wish.accepts_missing {
+        if plan.options.accepts_missing {
             plan.find_damage(objects, on_progress).await?;
         }
-        plan.at = plan.basis.time_of(&plan.wish, &plan.partitions);
-        if newest_name.token == plan.basis.name.token && !plan.wish.is_temporary {
+        plan.at = plan.basis.time_of(&plan.options, &plan.partitions);
+        if newest_name.token == plan.basis.name.token && !plan.options.is_temporary {
             plan.later_topics = plan.read_later_topics(objects, newest_name).await?;
         }
         Ok(plan)
@@ -117,22 +117,22 @@ impl Plan {
     }
 
     fn is_chosen(&self, topic: &TopicImage) -> bool {
-        let registry_topic = self.wish.registry_topic.as_deref().unwrap_or(SCHEMAS);
-        self.wish.topics.is_empty()
-            || self.wish.topics.iter().any(|name| **name == *topic.name)
+        let registry_topic = self.options.registry_topic.as_deref().unwrap_or(SCHEMAS);
+        self.options.topics.is_empty()
+            || self.options.topics.iter().any(|name| **name == *topic.name)
             || own_topics::is_own(&topic.name, registry_topic)
     }
 
     fn check_topics(&self) -> Result<(), RestoreError> {
         let is_unknown = |name: &&String| self.basis.snapshot.image.topic(name).is_none();
-        let Some(unknown) = self.wish.topics.iter().find(is_unknown) else {
+        let Some(unknown) = self.options.topics.iter().find(is_unknown) else {
             return Ok(());
         };
         let advice = match &self.former {
             Some((time, topics)) if topics.contains(unknown) => {
                 format!("for this topic of the bucket's former owner, add --at {time}")
             }
-            _ if self.wish.at.is_none() && self.newest.image.topic(unknown).is_some() => {
+            _ if self.options.at.is_none() && self.newest.image.topic(unknown).is_some() => {
                 "it was created later; --latest restores its uploads".to_owned()
             }
             _ => "`klamm backup list` shows the restore points for --at, and the deleted topics"
@@ -167,7 +167,7 @@ impl Plan {
         };
         let quiet: OnProgress = Arc::new(drop);
         let planned = newest
-            .plan(objects, &Wish::default(), is_later, &quiet)
+            .plan(objects, &RestoreOptions::default(), is_later, &quiet)
             .await?;
         let topics = planned.chunk_by(|a, b| a.folder.topic_id == b.folder.topic_id);
         let counted = topics.map(|partitions| {

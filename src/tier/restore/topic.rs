@@ -8,9 +8,9 @@ use std::sync::Arc;
 use super::basis::{Basis, plan_all};
 use super::contents::{AbsentTopic, absent_topics};
 use super::groups::{GroupLogs, NEVER_DELETED};
+use super::options::RestoreOptions;
 use super::partition::{Asked, Base, PlannedPartition};
 use super::snapshots::{read_catalog, refused};
-use super::wish::Wish;
 use super::{OnProgress, RestoreError};
 use crate::catalog::Catalog;
 use crate::format::names::Folder;
@@ -47,7 +47,7 @@ pub struct TopicPlan {
 pub enum Origin {
     /// The metadata describes it.
     Deleted(TopicId),
-    Snapshot(Box<Basis>, Wish),
+    Snapshot(Box<Basis>, RestoreOptions),
 }
 
 /// A name in the bucket.
@@ -65,7 +65,7 @@ impl Found {
         objects: &Objects,
         present: &MetadataImage,
         name: &str,
-        wish: Wish,
+        options: RestoreOptions,
         replaces: bool,
     ) -> Result<Self, RestoreError> {
         let catalog = read_catalog(objects).await?;
@@ -73,26 +73,26 @@ impl Found {
         absent.retain(|topic| topic.name == name);
         let named = absent
             .iter()
-            .find(|topic| Some(topic.last_seen_ms) == wish.at);
-        let origin = match (named, wish.at) {
-            (Some(topic), _) => origin_of(objects, &catalog, present, topic, wish).await?,
+            .find(|topic| Some(topic.last_seen_ms) == options.at);
+        let origin = match (named, options.at) {
+            (Some(topic), _) => origin_of(objects, &catalog, present, topic, options).await?,
             (None, Some(_)) => {
-                let basis = Basis::read(objects, &catalog, &wish).await?;
+                let basis = Basis::read(objects, &catalog, &options).await?;
                 if basis.snapshot.image.topic(name).is_none() {
                     return Err(not_found(name, &basis, absent.last()));
                 }
-                Origin::Snapshot(Box::new(basis), wish)
+                Origin::Snapshot(Box::new(basis), options)
             }
             (None, None) => {
-                let basis = Basis::read(objects, &catalog, &wish).await?;
+                let basis = Basis::read(objects, &catalog, &options).await?;
                 let own = present
                     .topics()
                     .id_of(name)
                     .filter(|id| !present.is_being_restored(*id));
                 let has_own = own.is_some_and(|id| basis.snapshot.image.topic_by_id(id).is_some());
                 match absent.last() {
-                    _ if has_own && !replaces => Origin::Snapshot(Box::new(basis), wish),
-                    Some(topic) => origin_of(objects, &catalog, present, topic, wish).await?,
+                    _ if has_own && !replaces => Origin::Snapshot(Box::new(basis), options),
+                    Some(topic) => origin_of(objects, &catalog, present, topic, options).await?,
                     None if replaces && own.is_some() => {
                         return Err(refused(
                             format!("the backup has no deleted topic {name}"),
@@ -131,13 +131,13 @@ impl Found {
                     .expect("it was found in this image");
                 TopicPlan::of_deleted(objects, &self.catalog, *id, deleted, accepts_missing).await
             }
-            Origin::Snapshot(basis, wish) => {
+            Origin::Snapshot(basis, options) => {
                 let topic = basis
                     .snapshot
                     .image
                     .topic(name)
                     .expect("it was found in this snapshot");
-                TopicPlan::of_snapshot(objects, basis, topic, wish).await
+                TopicPlan::of_snapshot(objects, basis, topic, options).await
             }
         }
     }
@@ -167,7 +167,7 @@ async fn origin_of(
     catalog: &Catalog,
     present: &MetadataImage,
     topic: &AbsentTopic,
-    wish: Wish,
+    options: RestoreOptions,
 ) -> Result<Origin, RestoreError> {
     let Some(snapshot) = topic.snapshot else {
         return Ok(Origin::Deleted(topic.id));
@@ -176,28 +176,28 @@ async fn origin_of(
         .own_claim()
         .is_none_or(|claim| claim.token != snapshot.token);
     let is_left_out = is_of_former_owner && present.bucket().deleted_at(topic.id).is_none();
-    let mut wish = Wish {
+    let mut options = RestoreOptions {
         at: None,
         last_snapshot: Some(snapshot.number),
-        ..wish
+        ..options
     };
-    if is_left_out && !wish.is_latest {
+    if is_left_out && !options.is_latest {
         let point = catalog.points().rfind(|name| name.token == snapshot.token);
-        let of_point = Wish {
-            last_snapshot: point.map(|name| name.number).or(wish.last_snapshot),
-            ..wish.clone()
+        let of_point = RestoreOptions {
+            last_snapshot: point.map(|name| name.number).or(options.last_snapshot),
+            ..options.clone()
         };
         let basis = Basis::read(objects, catalog, &of_point).await?;
         if basis.snapshot.image.topic_by_id(topic.id).is_some() {
             return Ok(Origin::Snapshot(Box::new(basis), of_point));
         }
     }
-    wish.is_latest = true;
-    let basis = Basis::read(objects, catalog, &wish).await?;
+    options.is_latest = true;
+    let basis = Basis::read(objects, catalog, &options).await?;
     if basis.snapshot.image.topic_by_id(topic.id).is_none() {
         return Err(not_found(&topic.name, &basis, None));
     }
-    Ok(Origin::Snapshot(Box::new(basis), wish))
+    Ok(Origin::Snapshot(Box::new(basis), options))
 }
 
 impl TopicPlan {
@@ -229,19 +229,19 @@ impl TopicPlan {
         }
         // The ends tell which kind it is. Release 0.5 has added later uploads to a restore point.
         for is_latest in [false, true] {
-            let wish = Wish {
+            let options = RestoreOptions {
                 at: Some(restore.at_ms),
                 is_latest,
                 last_snapshot: Some(restore.last_snapshot as u64),
                 accepts_missing: restore.accepts_missing,
-                ..Wish::default()
+                ..RestoreOptions::default()
             };
-            let basis = match Basis::read(objects, &catalog, &wish).await {
+            let basis = match Basis::read(objects, &catalog, &options).await {
                 Err(RestoreError::Refused { .. }) => continue,
                 read => read?,
             };
             if let Some(topic) = basis.snapshot.image.topic_by_id(id) {
-                let plan = Self::of_snapshot(objects, &basis, topic, &wish).await?;
+                let plan = Self::of_snapshot(objects, &basis, topic, &options).await?;
                 if has_all(&plan) {
                     return Ok(plan);
                 }
@@ -254,18 +254,18 @@ impl TopicPlan {
         objects: &Objects,
         basis: &Basis,
         topic: &TopicImage,
-        wish: &Wish,
+        options: &RestoreOptions,
     ) -> Result<Self, RestoreError> {
         let quiet: OnProgress = Arc::new(drop);
         let partitions = basis
-            .plan(objects, wish, |it| it.id == topic.id, &quiet)
+            .plan(objects, options, |it| it.id == topic.id, &quiet)
             .await?;
         let configs = basis
             .snapshot
             .image
             .configs()
             .get(ResourceType::Topic, &topic.name);
-        let groups = GroupLogs::plan(objects, basis, wish).await?;
+        let groups = GroupLogs::plan(objects, basis, options).await?;
         let mut kept = None;
         if !groups.is_complete() {
             kept = objects.ending(topic.id, NEVER_DELETED).await?;
@@ -287,7 +287,7 @@ impl TopicPlan {
             } else {
                 Scope::Point
             },
-            at: basis.time_of(wish, &partitions),
+            at: basis.time_of(options, &partitions),
             last_snapshot: basis
                 .name
                 .max(basis.point_name().unwrap_or(basis.name))
@@ -313,13 +313,13 @@ impl TopicPlan {
             Some(ending) => (ending.partitions, ending.outcomes, Some(ending.positions)),
             None => Default::default(),
         };
-        let wish = Wish {
+        let options = RestoreOptions {
             accepts_missing,
-            ..Wish::default()
+            ..RestoreOptions::default()
         };
-        let before = Wish {
+        let before = RestoreOptions {
             at: Some(deleted.deleted_ms),
-            ..wish.clone()
+            ..options.clone()
         };
         let basis = match Basis::read(objects, catalog, &before).await {
             Err(RestoreError::Refused { .. }) => None,
@@ -365,7 +365,7 @@ impl TopicPlan {
                 cluster_id: None,
                 snapshot_complete_ms: 0,
                 time: deleted.deleted_ms,
-                wish: &wish,
+                options: &options,
             });
         }
         let quiet: OnProgress = Arc::new(drop);

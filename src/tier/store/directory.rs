@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::threads::Threads;
-use super::{Answer, Failure, Listed, Page, Progress, Store};
+use super::{Failure, Listed, Page, Progress, ResponseFuture, Store};
 use crate::format::names::{OWNERS, UNFINISHED};
 use crate::yielding::{PIECE_BYTES, Yielding};
 
@@ -38,7 +38,7 @@ impl Directory {
 }
 
 impl Store for Directory {
-    fn put(&self, name: String, bytes: Bytes, progress: Progress) -> Answer<()> {
+    fn put(&self, name: String, bytes: Bytes, progress: Progress) -> ResponseFuture<()> {
         let root = self.root.clone();
         self.threads.run_blocking(move || {
             let mounted = check_mounted(&root, &name)?;
@@ -52,7 +52,12 @@ impl Store for Directory {
         })
     }
 
-    fn get(&self, name: String, range: Option<Range<u64>>, progress: Progress) -> Answer<Bytes> {
+    fn get(
+        &self,
+        name: String,
+        range: Option<Range<u64>>,
+        progress: Progress,
+    ) -> ResponseFuture<Bytes> {
         let root = self.root.clone();
         self.threads.run_blocking(move || {
             let path = root.join(&name);
@@ -72,7 +77,7 @@ impl Store for Directory {
         _: Option<String>,
         limit: usize,
         progress: Progress,
-    ) -> Answer<Page> {
+    ) -> ResponseFuture<Page> {
         let root = self.root.clone();
         self.threads.run_blocking(move || {
             let path = root.join(&folder);
@@ -86,7 +91,7 @@ impl Store for Directory {
         })
     }
 
-    fn delete(&self, names: Vec<String>, progress: Progress) -> Answer<()> {
+    fn delete(&self, names: Vec<String>, progress: Progress) -> ResponseFuture<()> {
         let root = self.root.clone();
         self.threads.run_blocking(move || {
             for name in names {

@@ -41,7 +41,7 @@ pub enum Failure {
     Lasting(String),
 }
 
-pub type Answer<T> = BoxFuture<'static, Result<T, Failure>>;
+pub type ResponseFuture<T> = BoxFuture<'static, Result<T, Failure>>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
@@ -61,10 +61,15 @@ pub struct Page {
 /// Names are relative to the prefix of the URL. A request may take effect after its future was dropped.
 pub trait Store: Send + Sync {
     /// The object is durable when this returns, and never visible in part.
-    fn put(&self, name: String, bytes: Bytes, progress: Progress) -> Answer<()>;
+    fn put(&self, name: String, bytes: Bytes, progress: Progress) -> ResponseFuture<()>;
 
     /// Returns fewer bytes than `range` if the object is shorter.
-    fn get(&self, name: String, range: Option<Range<u64>>, progress: Progress) -> Answer<Bytes>;
+    fn get(
+        &self,
+        name: String,
+        range: Option<Range<u64>>,
+        progress: Progress,
+    ) -> ResponseFuture<Bytes>;
 
     /// Objects below a folder, in any order. `folder` has no slash at its end. The caller needs no more than
     /// `limit` objects.
@@ -74,10 +79,10 @@ pub trait Store: Send + Sync {
         token: Option<String>,
         limit: usize,
         progress: Progress,
-    ) -> Answer<Page>;
+    ) -> ResponseFuture<Page>;
 
     /// A missing object is no error.
-    fn delete(&self, names: Vec<String>, progress: Progress) -> Answer<()>;
+    fn delete(&self, names: Vec<String>, progress: Progress) -> ResponseFuture<()>;
 }
 
 /// Sends no request. The result has threads of its own.

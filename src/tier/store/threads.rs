@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Answer, Failure};
+use super::{Failure, ResponseFuture};
 use klamm_base::tasks::{blocking, spawn_isolated};
 
 /// A shared directory that hangs occupies no more threads than this.
@@ -28,7 +28,7 @@ impl Threads {
     pub fn run<T: Send + 'static>(
         &self,
         request: impl Future<Output = Result<T, Failure>> + Send + 'static,
-    ) -> Answer<T> {
+    ) -> ResponseFuture<T> {
         let _on_runtime = self.0.as_ref().expect("only a drop takes it").enter();
         let task = AbortOnDropHandle::new(spawn_isolated(request));
         let ended = |_| {
@@ -42,7 +42,7 @@ impl Threads {
     pub fn run_blocking<T: Send + 'static>(
         &self,
         request: impl FnOnce() -> Result<T, Failure> + Send + 'static,
-    ) -> Answer<T> {
+    ) -> ResponseFuture<T> {
         self.run(async {
             // A request that is abandoned while it waits for a thread must not run later.
             let is_awaited = Arc::new(());

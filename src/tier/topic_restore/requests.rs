@@ -8,7 +8,9 @@ use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::rules::{self, Ages, refused};
-use crate::restore::{Found, Origin, PlannedPartition, RestoreError, TopicPlan, Wish, check_room};
+use crate::restore::{
+    Found, Origin, PlannedPartition, RestoreError, RestoreOptions, TopicPlan, check_room,
+};
 use crate::{CONTROLLER_TIMEOUT, Tier};
 use klamm_base::config::{Overrides, TopicConfig};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicId};
@@ -27,7 +29,7 @@ use klamm_protocol::restores::{
 /// A node that takes longer is left out, so that it does not delay the others.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a request waits for the last uploads of a deleted topic, before its sender hears of them.
-const CLOSING_PATIENCE: Duration = Duration::from_secs(3);
+const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
 /// A restore appends whole parts.
 const ROOM_IF_TIERED: u64 = 16 << 20;
 const CLOSING_POLL: Duration = Duration::from_millis(50);
@@ -137,13 +139,13 @@ impl Tier {
             ))
         })?;
         let source = &request.source;
-        let wish = Wish {
+        let options = RestoreOptions {
             is_latest: request.is_latest,
             accepts_missing: request.accepts_missing,
-            ..Wish::at(request.at_ms, self.broker.record_time()).map_err(failed)?
+            ..RestoreOptions::at(request.at_ms, self.broker.record_time()).map_err(failed)?
         };
         let takes_own_name = request.replaces && request.name == *source;
-        let found = Found::read(objects, &image, source, wish, takes_own_name).await;
+        let found = Found::read(objects, &image, source, options, takes_own_name).await;
         let found = found.map_err(failed)?;
         let deleted = match found.origin {
             Origin::Deleted(id) => Some(id),
@@ -234,7 +236,7 @@ impl Tier {
 
     /// The room of each node. `None` while one of them may still upload the end of the `deleted` topic.
     async fn rooms_after_closing(&self, deleted: Option<TopicId>) -> Option<Vec<u64>> {
-        let deadline = Instant::now() + CLOSING_PATIENCE;
+        let deadline = Instant::now() + CLOSING_TIMEOUT;
         let request = DescribeRestoreRequest {
             topic_id: deleted.unwrap_or_default(),
             is_local: true,

@@ -27,7 +27,7 @@ pub struct Led {
     pub state: UploadState,
     pub coverage: Coverage,
     /// The longest wait of a record, if no restore point asks for it earlier.
-    pub patience: Duration,
+    pub upload_after: Duration,
     pub has_schemas: bool,
     /// `None` if the next job must list the folder.
     pub listed_at: Option<Mono>,
@@ -61,7 +61,7 @@ impl Led {
             partition,
             coverage: Coverage::new(&state, now),
             state,
-            patience: Duration::ZERO,
+            upload_after: Duration::ZERO,
             has_schemas: false,
             listed_at: None,
             failing: None,
@@ -82,7 +82,7 @@ impl Led {
 
     /// The state was still the same at `now`.
     pub fn note_time(&mut self, now: Moment) {
-        let spacing_ms = self.patience.as_millis() as i64 / 16;
+        let spacing_ms = self.upload_after.as_millis() as i64 / 16;
         self.coverage.observe(&self.state, now, spacing_ms);
     }
 
@@ -99,7 +99,7 @@ impl Led {
     pub fn is_overdue(&self, now: Moment) -> bool {
         !self.coverage.is_known()
             || self.state.uploads.is_none()
-            || self.age_ms(now) as u128 >= self.patience.as_millis()
+            || self.age_ms(now) as u128 >= self.upload_after.as_millis()
     }
 
     /// Whether it may have objects, or will get some.
@@ -178,7 +178,7 @@ impl Led {
     }
 
     pub fn finish_deletion(&mut self, is_deleted: bool, now: Mono) {
-        let pause = (LONGEST_PAUSE / 3).min(self.patience);
+        let pause = (LONGEST_PAUSE / 3).min(self.upload_after);
         match self.garbage.front_mut() {
             Some((at, _)) if !is_deleted => *at = now + pause,
             _ => drop(self.garbage.pop_front()),
@@ -241,7 +241,7 @@ impl Led {
         self.listed_at = None;
         self.failures += 1;
         let pause = Duration::from_millis(100 << self.failures.min(10));
-        self.retry_at = now + pause.min(LONGEST_PAUSE).min(self.patience);
+        self.retry_at = now + pause.min(LONGEST_PAUSE).min(self.upload_after);
         !matches!(error, JobError::Changed)
             && Failing::note(&mut self.failing, error.to_string(), now)
     }

@@ -125,7 +125,7 @@ impl Tier {
         };
         led.has_schemas = self.has_schemas(&led.partition.name().topic);
         let interval = self.interval();
-        led.patience = if led.has_schemas {
+        led.upload_after = if led.has_schemas {
             interval.min(SCHEMAS_INTERVAL) * 9 / 10
         } else {
             // Otherwise, each interval would have two uploads.

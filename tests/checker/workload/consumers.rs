@@ -11,7 +11,7 @@ use rdkafka::message::Message;
 use rdkafka::topic_partition_list::{Offset as Place, TopicPartitionList};
 
 use super::super::history::{Key, Offset, Outcome, Step, Value};
-use super::{PARTITIONS, PATIENCE, Run, TOPIC};
+use super::{PARTITIONS, Run, TIMEOUT, TOPIC};
 
 /// Added to the number of a process that was given up. It is above the numbers of all others.
 const SUCCESSOR: usize = 1000;
@@ -85,7 +85,7 @@ pub fn ask_committed(run: &Run, process: usize, consumer: &BaseConsumer) -> Hash
     (0..PARTITIONS).for_each(|key| {
         partitions.add_partition(TOPIC, key);
     });
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let invoked = run.recorder.now();
         let result = consumer.committed_offsets(partitions.clone(), Duration::from_secs(10));

@@ -36,7 +36,7 @@ pub const PARTITIONS: Key = 3;
 
 pub const TOPIC: &str = "checked";
 /// Limit for any single operation. A killed broker is back long before.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Number of processes of each kind.
 #[derive(Clone, Copy, Debug)]
@@ -138,7 +138,7 @@ impl Run {
 
     #[track_caller]
     pub fn wait_until(&self, mut happened: impl FnMut() -> bool) {
-        let deadline = Instant::now() + 2 * PATIENCE;
+        let deadline = Instant::now() + 2 * TIMEOUT;
         while !happened() {
             assert!(Instant::now() < deadline, "the clients make no progress");
             std::thread::sleep(Duration::from_millis(5));
@@ -178,7 +178,7 @@ impl Run {
         let majority = (self.replicas / 2 + 1).to_string();
         let topic = NewTopic::new(TOPIC, PARTITIONS, TopicReplication::Fixed(self.replicas));
         let topic = [topic.set("min.insync.replicas", &majority)];
-        let options = AdminOptions::new().operation_timeout(Some(Timeout::After(PATIENCE)));
+        let options = AdminOptions::new().operation_timeout(Some(Timeout::After(TIMEOUT)));
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -211,7 +211,7 @@ impl Run {
         assign(&consumer, |_| Place::Beginning);
         let (mut ended, deadline) = (
             vec![false; PARTITIONS as usize],
-            Instant::now() + 2 * PATIENCE,
+            Instant::now() + 2 * TIMEOUT,
         );
         while ended.iter().any(|ended| !ended) {
             assert!(

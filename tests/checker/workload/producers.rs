@@ -7,7 +7,7 @@ use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 
 use super::super::history::{Key, Outcome, Recorder, Step, Value};
-use super::{PARTITIONS, PATIENCE, Run, TOPIC};
+use super::{PARTITIONS, Run, TIMEOUT, TOPIC};
 
 /// Most records in flight of an idempotent producer.
 const IN_FLIGHT: i32 = 40;
@@ -93,6 +93,6 @@ pub fn produce(run: &Run, process: usize) {
         std::thread::sleep(Duration::from_micros(random.below(1000)));
     }
     producer
-        .flush(2 * PATIENCE)
+        .flush(2 * TIMEOUT)
         .expect("every write has a result");
 }

@@ -13,7 +13,7 @@ use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer}
 use super::super::history::{Key, Offset, Outcome, Step, Value};
 use super::consumers::{poll, positions, start_over};
 use super::producers::values;
-use super::{PARTITIONS, PATIENCE, Run, TOPIC};
+use super::{PARTITIONS, Run, TIMEOUT, TOPIC};
 use klamm_base::random::Random;
 
 /// Offsets of the records in the open transaction.
@@ -48,7 +48,7 @@ pub fn transactional_producer(run: &Run, process: usize) -> Transactional {
     let producer: Transactional = config
         .create_with_context(Delivered::default())
         .expect("the configuration is valid");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while let Err(error) = producer.init_transactions(Duration::from_secs(10)) {
         assert!(
             Instant::now() < deadline,
@@ -194,7 +194,7 @@ enum Ended {
 
 /// Retries until the result is final.
 fn retried(mut call: impl FnMut() -> Result<(), KafkaError>) -> Ended {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match call() {
             Ok(()) => return Ended::Yes,

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use super::client::{Answer, Http};
+use super::client::{Http, HttpResponse};
 
 struct Api(Http);
 
@@ -27,7 +27,7 @@ impl Api {
         Self(Http::to(address))
     }
 
-    fn call(&self, method: &str, path: &str, body: Value) -> Answer {
+    fn call(&self, method: &str, path: &str, body: Value) -> HttpResponse {
         self.0.call(method, &format!("/console/api/{path}"), body)
     }
 

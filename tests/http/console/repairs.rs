@@ -71,13 +71,13 @@ fn wait_for_letters(api: &Api, count: usize) {
 }
 
 /// The number of records of a whole run, which may need several calls.
-fn run(api: &Api, path: &str, mut wish: Value) -> i64 {
+fn run(api: &Api, path: &str, mut options: Value) -> i64 {
     let mut records = 0;
-    while wish["cursor"] != json!({}) {
-        let answer = api.post(path, wish.clone());
+    while options["cursor"] != json!({}) {
+        let answer = api.post(path, options.clone());
         assert_eq!(answer["error"], json!(null));
         records += answer["summary"]["records"]["jobs"].as_i64().unwrap_or(0);
-        wish["cursor"] = answer["cursor"].clone();
+        options["cursor"] = answer["cursor"].clone();
     }
     records
 }
@@ -85,8 +85,8 @@ fn run(api: &Api, path: &str, mut wish: Value) -> i64 {
 #[test]
 fn one_partition_is_reset_and_the_others_stay() {
     let (_node, _at, api) = billing();
-    let wish = json!({ "topic": "orders", "partition": 1, "to": { "shift": 1 } });
-    let preview = api.post("group/preview?name=billing", wish);
+    let options = json!({ "topic": "orders", "partition": 1, "to": { "shift": 1 } });
+    let preview = api.post("group/preview?name=billing", options);
     api.call("PUT", "group/offsets?name=billing", preview).ok();
     assert_eq!(offsets(&api), json!([1, 2]));
     let without_topic = json!({ "partition": 1, "to": "latest" });
@@ -97,8 +97,8 @@ fn one_partition_is_reset_and_the_others_stay() {
 #[test]
 fn reset_is_refused_if_the_group_has_moved_since_the_preview() {
     let (_node, at, api) = billing();
-    let wish = json!({ "to": { "shift": 1 } });
-    let preview = api.post("group/preview?name=billing", wish);
+    let options = json!({ "to": { "shift": 1 } });
+    let preview = api.post("group/preview?name=billing", options);
     at.ok("group reset-offsets billing --topic orders:1 --to-latest --execute");
     let refused = api.call("PUT", "group/offsets?name=billing", preview);
     assert!(refused.error(409).contains("has moved"));

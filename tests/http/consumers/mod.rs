@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use super::client::{Answer, Http};
+use super::client::{Http, HttpResponse};
 use crate::support::everyday::batch;
 use crate::support::waiting::eventually;
 use crate::support::{Client, TestNode};
@@ -101,15 +101,15 @@ impl Instance {
         Self { http, path }
     }
 
-    fn call(&self, method: &str, path: &str, body: impl ToString) -> Answer {
+    fn call(&self, method: &str, path: &str, body: impl ToString) -> HttpResponse {
         self.http.call(method, &(self.path.clone() + path), body)
     }
 
-    fn get(&self, path: &str) -> Answer {
+    fn get(&self, path: &str) -> HttpResponse {
         self.call("GET", path, "")
     }
 
-    fn post(&self, path: &str, body: impl ToString) -> Answer {
+    fn post(&self, path: &str, body: impl ToString) -> HttpResponse {
         self.call("POST", path, body)
     }
 

@@ -73,7 +73,7 @@ fn records_count_with_the_memory_that_they_take_when_parsed() {
         socket.set_nonblocking(false).unwrap();
         Some(BufReader::new(socket))
     });
-    let message = Answer::read(&mut refused).unwrap().error(503);
+    let message = HttpResponse::read(&mut refused).unwrap().error(503);
     assert!(message.contains("this user"), "{message}");
 }
 

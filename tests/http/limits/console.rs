@@ -66,7 +66,7 @@ fn one_user_cannot_take_all_searches() {
     let mut running = Vec::new();
     let refused = loop {
         let mut socket = begin(&bob, "POST", path, search);
-        match Answer::read_head(&mut socket).unwrap().status {
+        match HttpResponse::read_head(&mut socket).unwrap().status {
             200 => running.push(socket),
             status => break status,
         }

@@ -59,11 +59,11 @@ fn connections_without_a_login_are_closed_and_others_stay() {
     let node = secured::node(&FURTHER_ADDRESSES);
     let alice = user(&node, "alice");
     let mut logged_in = begin(&alice, "GET", "/topics", "");
-    Answer::read(&mut logged_in).unwrap().ok();
+    HttpResponse::read(&mut logged_in).unwrap().ok();
     assert_closed(idle_connections(&node));
     let request = alice.request("GET", "/topics", "");
     logged_in.get_mut().write_all(request.as_bytes()).unwrap();
-    Answer::read(&mut logged_in).unwrap().ok();
+    HttpResponse::read(&mut logged_in).unwrap().ok();
 }
 
 #[test]

@@ -13,7 +13,7 @@ use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
-use super::client::{Answer, Http, read_chunk};
+use super::client::{Http, HttpResponse, read_chunk};
 use super::secured::user;
 use super::v3::cluster_path;
 use crate::support::TestNode;
@@ -59,7 +59,7 @@ impl Stream {
         let mut stream = Self(http.connect().unwrap());
         stream.0.get_mut().write_all(head.as_bytes()).unwrap();
         stream.send();
-        assert_eq!(Answer::read_head(&mut stream.0).unwrap().status, 200);
+        assert_eq!(HttpResponse::read_head(&mut stream.0).unwrap().status, 200);
         stream
     }
 

@@ -132,7 +132,7 @@ fn streams_and_large_bodies_work_behind_nginx() {
         .get_mut()
         .write_all((upload + "0\r\n\r\n").as_bytes())
         .unwrap();
-    let receipts = Answer::read(&mut socket).unwrap().body;
+    let receipts = HttpResponse::read(&mut socket).unwrap().body;
     assert_eq!(receipts.matches(r#""error_code":200"#).count(), 50);
 }
 

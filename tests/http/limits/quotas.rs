@@ -15,7 +15,7 @@ fn schemas_count_for_the_produce_quota() {
     set_quota(&node, "bob", "producer_byte_rate", 100.0);
     let (bob, path) = (user(&node, "bob"), "/subjects/s/versions");
     let sockets = [0, 1, 2, 3].map(|it| begin(&bob, "POST", path, schema(it, 100_000)));
-    let statuses = sockets.map(|mut it| Answer::read(&mut it).unwrap().status);
+    let statuses = sockets.map(|mut it| HttpResponse::read(&mut it).unwrap().status);
     let stored = statuses.iter().position(|it| *it == 200).unwrap();
     assert_eq!(statuses.iter().filter(|it| **it == 429).count(), 3);
     let refused = bob.put("/config/s", json!({"compatibility": "NONE"}));

@@ -41,7 +41,7 @@ impl Unread {
             assert!(self.sockets.len() < self.too_many, "all responses are kept");
             self.keep_open();
             let mut socket = request();
-            match Answer::read_head(&mut socket).unwrap().status {
+            match HttpResponse::read_head(&mut socket).unwrap().status {
                 200 => self.sockets.push((Instant::now(), socket)),
                 status => return assert_eq!(status, 503),
             }

@@ -13,7 +13,7 @@ use std::net::{SocketAddr, TcpStream};
 use klamm_protocol::record::owned::{Record, decode};
 use serde_json::{Value, json};
 
-use super::client::{Answer, Http, read_chunk};
+use super::client::{Http, HttpResponse, read_chunk};
 use super::v3::cluster_path;
 use crate::support::Client;
 
@@ -89,7 +89,7 @@ impl Stream {
             .with("transfer-encoding", "chunked")
             .head("POST", &records_path(topic));
         socket.get_mut().write_all(head.as_bytes()).unwrap();
-        assert_eq!(Answer::read_head(&mut socket).unwrap().status, 200);
+        assert_eq!(HttpResponse::read_head(&mut socket).unwrap().status, 200);
         Self(socket)
     }
 

@@ -109,9 +109,9 @@ fn client_that_expects_continue_gets_it_first() {
         .head("POST", &records_path("t"));
     let mut stream = Stream(http.connect().unwrap());
     stream.0.get_mut().write_all(head.as_bytes()).unwrap();
-    assert_eq!(Answer::read_head(&mut stream.0).unwrap().status, 100);
+    assert_eq!(HttpResponse::read_head(&mut stream.0).unwrap().status, 100);
     stream.send(&["{}", ""]);
-    assert_eq!(Answer::read(&mut stream.0).unwrap().ok()["offset"], 0);
+    assert_eq!(HttpResponse::read(&mut stream.0).unwrap().ok()["offset"], 0);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::random::{SPACED, Sample};
 use super::topic::{Keeps, Topic};
-use crate::http::client::Answer;
+use crate::http::client::HttpResponse;
 
 const PARTS: [&str; 2] = ["key", "value"];
 
@@ -176,7 +176,7 @@ fn media_type(format: &str) -> String {
     format!("application/vnd.kafka.{format}.v2+json")
 }
 
-pub fn post_v2(topic: &Topic, format: &str, query: &str, shown: &[Shown]) -> Answer {
+pub fn post_v2(topic: &Topic, format: &str, query: &str, shown: &[Shown]) -> HttpResponse {
     let record = |it: &Shown| {
         let names = ["key", "value", "key_message", "value_message", "partition"];
         format!(

@@ -10,7 +10,7 @@ pub fn acl(kind: &str, name: &str, operation: &str) -> Value {
     })
 }
 
-fn names(answer: Answer) -> Value {
+fn names(answer: HttpResponse) -> Value {
     let all = answer.ok();
     let all = all["data"].as_array().unwrap().iter();
     all.map(|it| it["resource_name"].clone()).collect()

@@ -9,7 +9,7 @@ mod topics;
 
 use serde_json::{Value, json};
 
-use super::client::{Answer, Http};
+use super::client::{Http, HttpResponse};
 use crate::support::TestNode;
 
 /// `/v3/clusters/` and the id.
@@ -37,7 +37,7 @@ impl Api {
         Self::new(Http::to(node.address()))
     }
 
-    fn call(&self, method: &str, path: &str, body: impl ToString) -> Answer {
+    fn call(&self, method: &str, path: &str, body: impl ToString) -> HttpResponse {
         let mut answer = self
             .http
             .call(method, &format!("{}{path}", self.path), body);
@@ -50,11 +50,11 @@ impl Api {
         answer
     }
 
-    fn get(&self, path: &str) -> Answer {
+    fn get(&self, path: &str) -> HttpResponse {
         self.call("GET", path, "")
     }
 
-    fn post(&self, path: &str, body: Value) -> Answer {
+    fn post(&self, path: &str, body: Value) -> HttpResponse {
         self.call("POST", path, body)
     }
 

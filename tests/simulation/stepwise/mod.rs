@@ -133,7 +133,7 @@ macro_rules! deliberate_bugs {
 }
 
 // A fault that a seed has found becomes a row here, or a unit test. The other bugs are found by
-// `mishaps`, by `storage/tests/model/` and by `controller/quorum/tests/lease.rs`.
+// `faults`, by `storage/tests/model/` and by `controller/quorum/tests/lease.rs`.
 deliberate_bugs! {
     finds_early_acknowledgement EarlyAcknowledgement 1 &["was acknowledged at offset"],
     finds_ignored_proposal IgnoredProposal 603 LACKS_COMMITTED,

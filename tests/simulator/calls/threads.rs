@@ -10,7 +10,7 @@ use rustix::io::{Errno, Result};
 
 use super::bytes_mut;
 use crate::kernel::threads::{Queue, WakeUp};
-use crate::turns::{Turn, add_thread, maybe_yield, wait, with_kernel, yield_now};
+use crate::turns::{RunPermit, add_thread, maybe_yield, wait, with_kernel, yield_now};
 
 type Main = extern "C" fn(*mut c_void) -> *mut c_void;
 
@@ -41,7 +41,7 @@ replace! {
 }
 
 struct Start {
-    turn: Arc<Turn>,
+    turn: Arc<RunPermit>,
     main: Main,
     argument: *mut c_void,
 }
@@ -58,7 +58,7 @@ unsafe fn create(
     main: Main,
     argument: *mut c_void,
 ) -> usize {
-    let turn = Arc::new(Turn::default());
+    let turn = Arc::new(RunPermit::default());
     let start = Box::into_raw(Box::new(Start {
         turn: turn.clone(),
         main,

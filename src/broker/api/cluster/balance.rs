@@ -5,7 +5,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::Broker;
 use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
-use crate::api::hand_overs::settled;
+use crate::api::leadership_transfers::settled;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::ids::BrokerId;
@@ -48,7 +48,7 @@ pub fn handle(cx: &Context, request: BalanceRequest) -> Reply<BalanceResponse> {
                 async move {
                     let decided = controller.balance(request).await?;
                     if matches!(action, Action::Drain | Action::Resume) {
-                        let is_waiting = |image: &MetadataImage| has_hand_over(image, &nodes);
+                        let is_waiting = |image: &MetadataImage| has_transfer(image, &nodes);
                         settled(&broker, millis(FORWARD_TIMEOUT_MS), is_waiting).await;
                     }
                     Ok(decided)
@@ -71,7 +71,7 @@ pub fn handle(cx: &Context, request: BalanceRequest) -> Reply<BalanceResponse> {
 }
 
 /// Whether one of the nodes is about to give or get a lead.
-fn has_hand_over(image: &MetadataImage, nodes: &[BrokerId]) -> bool {
+fn has_transfer(image: &MetadataImage, nodes: &[BrokerId]) -> bool {
     let mut partitions = image.topics().iter_by_id().flat_map(|it| &it.partitions);
     partitions.any(|it| {
         let mut successors = it.successors().iter();

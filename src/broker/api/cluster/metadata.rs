@@ -76,7 +76,7 @@ pub fn handle(cx: &Context, request: MetadataRequest) -> Reply<MetadataResponse>
         return Reply::Now(invalid_request(version, &topics));
     }
     let wants_creation = version < 4 || request.allow_auto_topic_creation;
-    let answer = Answer {
+    let answer = PendingResponse {
         version,
         wants_creation,
         all,
@@ -166,7 +166,7 @@ fn report_unknown(session: &Session, topics: &[MetadataResponseTopic], wants_cre
     }
 }
 
-struct Answer {
+struct PendingResponse {
     version: i16,
     wants_creation: bool,
     all: bool,
@@ -176,7 +176,7 @@ struct Answer {
     hides_this_broker: bool,
 }
 
-impl Answer {
+impl PendingResponse {
     /// The requested topics that do not exist but have a valid name, and that the client may see.
     fn missing(&self, session: &Session, image: &MetadataImage) -> Vec<Arc<str>> {
         let named = self
@@ -198,8 +198,8 @@ impl Answer {
         let pending = |broker: &Broker, image: &MetadataImage| {
             broker.failovers.lock().pending(image, broker.clock.mono())
         };
-        let patience = pending(&session.broker, &session.broker.metadata.image());
-        let Some(patience) = patience.filter(|_| !self.topics.is_empty()) else {
+        let time_limit = pending(&session.broker, &session.broker.metadata.image());
+        let Some(time_limit) = time_limit.filter(|_| !self.topics.is_empty()) else {
             return Reply::Now(self.build(session, &failed));
         };
         let session = session.clone();
@@ -208,7 +208,7 @@ impl Answer {
             let elected = broker
                 .metadata
                 .wait_until(|image| pending(broker, image).is_none());
-            let _ = timeout(patience, elected).await;
+            let _ = timeout(time_limit, elected).await;
             self.build(&session, &failed)
         })
     }

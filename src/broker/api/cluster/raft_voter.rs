@@ -20,12 +20,12 @@ pub mod add {
     use super::*;
 
     pub fn handle(cx: &Context, request: AddRaftVoterRequest) -> Reply<AddRaftVoterResponse> {
-        let wish = wish(request.voter_id, request.voter_directory_id, Voting::Always);
+        let change = change(request.voter_id, request.voter_directory_id, Voting::Always);
         alter(
             cx,
             request.cluster_id,
             request.timeout_ms,
-            wish,
+            change,
             |code, text| {
                 let response = AddRaftVoterResponse::default();
                 response.with_error_code(code).with_error_message(text)
@@ -40,12 +40,12 @@ pub mod remove {
     use super::*;
 
     pub fn handle(cx: &Context, request: RemoveRaftVoterRequest) -> Reply<RemoveRaftVoterResponse> {
-        let wish = wish(request.voter_id, request.voter_directory_id, Voting::Never);
+        let change = change(request.voter_id, request.voter_directory_id, Voting::Never);
         alter(
             cx,
             request.cluster_id,
             FORWARD_TIMEOUT_MS,
-            wish,
+            change,
             |code, text| {
                 let response = RemoveRaftVoterResponse::default();
                 response.with_error_code(code).with_error_message(text)
@@ -54,7 +54,7 @@ pub mod remove {
     }
 }
 
-fn wish(node_id: BrokerId, directory_id: Uuid, voting: Voting) -> AlterVoterRequest {
+fn change(node_id: BrokerId, directory_id: Uuid, voting: Voting) -> AlterVoterRequest {
     AlterVoterRequest {
         node_id,
         directory_id,
@@ -68,17 +68,17 @@ fn alter<T: 'static>(
     cx: &Context,
     cluster_id: Option<StrBytes>,
     timeout_ms: i32,
-    wish: AlterVoterRequest,
+    change: AlterVoterRequest,
     respond: impl FnOnce(i16, Option<StrBytes>) -> T + Send + 'static,
 ) -> Reply<T> {
-    let checked = check(cx.broker().replicas.logs.cluster_id(), cluster_id, &wish);
-    let (id, votes) = (wish.node_id, wish.voting == Voting::Always as i8);
+    let checked = check(cx.broker().replicas.logs.cluster_id(), cluster_id, &change);
+    let (id, votes) = (change.node_id, change.voting == Voting::Always as i8);
     mutate(
         cx,
         timeout_ms,
         |controller| async move {
             checked?;
-            controller.alter_voter(wish).await?;
+            controller.alter_voter(change).await?;
             controller.quorum().wait_for_vote(id, votes).await;
             Ok(())
         },
@@ -92,13 +92,13 @@ fn alter<T: 'static>(
 fn check(
     own: &str,
     cluster_id: Option<StrBytes>,
-    wish: &AlterVoterRequest,
+    change: &AlterVoterRequest,
 ) -> Result<(), ApiError> {
     if cluster_id.is_some_and(|id| *id != *own) {
         let message = format!("The request is for another cluster. This one has the id {own}.");
         return Err(ApiError::new(ErrorCode::InconsistentClusterId, message));
     }
-    if wish.node_id < 0 || wish.directory_id.is_nil() {
+    if change.node_id < 0 || change.directory_id.is_nil() {
         let message = "The request needs the id and the directory id of a node.";
         return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     }

@@ -8,10 +8,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::session::Session;
 use klamm_base::ErrorCode;
-use klamm_protocol::record::validate::Refusal;
-use klamm_protocol::usual::produce::{
+use klamm_protocol::fast_path::produce::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse,
 };
+use klamm_protocol::record::validate::Refusal;
 
 pub(super) fn refuse_all(request: ProduceRequest, code: ErrorCode) -> ProduceResponse {
     let topics = request.topic_data.into_iter().map(|topic| {

@@ -18,8 +18,8 @@ use klamm_base::metadata::access::AclOperation::Write;
 use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_coordinator::shard::Producer;
 use klamm_coordinator::transaction::request::AddPartitions;
+use klamm_protocol::fast_path::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use klamm_protocol::record::batch::{BatchHeader, MAGIC_V2};
-use klamm_protocol::usual::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use klamm_storage::producer_state::{FirstOfTransaction, VerificationGuard};
 
 /// The position of a partition in the request: indexes of the topic and the partition.

@@ -146,8 +146,8 @@ async fn add_member(
     request: &JoinClusterRequest,
     address: &Address,
 ) -> Result<BrokerId, Refusal> {
-    let wish = (request.node_id >= 0).then_some(request.node_id);
-    let id = predecessor(broker, request, address).await?.or(wish);
+    let wanted_id = (request.node_id >= 0).then_some(request.node_id);
+    let id = predecessor(broker, request, address).await?.or(wanted_id);
     let quorum = broker.controller.quorum();
     let admitted = quorum.admit(request.directory_id, id, address.clone());
     admitted.await.map_err(|error| match error {

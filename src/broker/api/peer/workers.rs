@@ -7,7 +7,7 @@ pub mod find {
 
     pub fn handle(cx: &Context, request: FindIdleWorkersRequest) -> Reply<FindIdleWorkersResponse> {
         let broker = cx.broker();
-        let nodes = (broker.shares.whereabouts.lock()).exchange(&request, broker.clock.mono());
+        let nodes = (broker.shares.worker_locations.lock()).exchange(&request, broker.clock.mono());
         Reply::Now(FindIdleWorkersResponse { nodes })
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! - v2: renewal of locks (KIP-1222)
 
-use super::answer::Answer;
 use super::limits::check_partitions;
+use super::response_builder::ResponseBuilder;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::delivery::sessions::OPEN;
@@ -47,8 +47,8 @@ pub fn handle(cx: &Context, request: ShareAcknowledgeRequest) -> Reply<ShareAckn
     })
 }
 
-fn begin(cx: &Context, request: &ShareAcknowledgeRequest) -> Result<Answer, ApiError> {
-    let mut answer = Answer::new(cx, &request.group_id, &request.member_id)?;
+fn begin(cx: &Context, request: &ShareAcknowledgeRequest) -> Result<ResponseBuilder, ApiError> {
+    let mut answer = ResponseBuilder::new(cx, &request.group_id, &request.member_id)?;
     let epoch = request.share_session_epoch;
     if epoch == OPEN {
         return Err(ErrorCode::InvalidShareSessionEpoch.into());

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::answer::Answer;
 use super::limits::check_partitions;
+use super::response_builder::ResponseBuilder;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use crate::api::throttle::fetch::FetchQuota;
@@ -95,9 +95,9 @@ fn begin(
     cx: &Context,
     request: &ShareFetchRequest,
     quota: &FetchQuota,
-) -> Result<(Answer, Option<ShareFetch>), ApiError> {
+) -> Result<(ResponseBuilder, Option<ShareFetch>), ApiError> {
     let (broker, epoch) = (cx.broker(), request.share_session_epoch);
-    let mut answer = Answer::new(cx, &request.group_id, &request.member_id)?;
+    let mut answer = ResponseBuilder::new(cx, &request.group_id, &request.member_id)?;
     check_partitions(
         &broker.metadata.image(),
         &request.topics,
@@ -136,11 +136,11 @@ fn begin(
         }
         (
             Vec::from_iter(session.partitions.iter().copied()),
-            session.turn.clone(),
+            session.permit.clone(),
         )
     })?;
     answer.acknowledge(&request.topics, request.is_renew_ack, epoch);
-    let Some((mut ids, turn)) = planned.filter(|_| !request.is_renew_ack) else {
+    let Some((mut ids, permit)) = planned.filter(|_| !request.is_renew_ack) else {
         return Ok((answer, None));
     };
     // Each partition is the first one in turn.
@@ -168,7 +168,7 @@ fn begin(
         .clamp(0, broker.config().network.fetch_max_bytes);
     let fetch = ShareFetch {
         partitions,
-        turn,
+        permit,
         demand: Demand {
             member: answer.member.id.clone(),
             records: request.max_records.into(),

@@ -30,7 +30,7 @@ pub fn handle(
     }
     let (broker, group) = (cx.broker().clone(), request.group_id.clone());
     let metadata = broker.metadata.image().clone();
-    let width = (broker.shares.whereabouts.lock()).width(&group, broker.clock.mono());
+    let width = (broker.shares.worker_locations.lock()).width(&group, broker.clock.mono());
     let heartbeat = ShareHeartbeat {
         request,
         width,

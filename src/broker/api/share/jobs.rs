@@ -71,7 +71,7 @@ pub mod skip {
     use super::{find, message_of};
     use crate::api::reply::Reply;
     use crate::api::session::{Context, Session};
-    use crate::api::share::answer::dead_letter_denial;
+    use crate::api::share::response_builder::dead_letter_denial;
     use klamm_base::events::{Event, Kind};
     use klamm_base::metadata::access::AclOperation::Read;
     use klamm_base::tasks::spawn_isolated;

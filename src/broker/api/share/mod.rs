@@ -2,7 +2,6 @@
 
 pub mod acknowledge;
 pub mod alter_offsets;
-mod answer;
 pub mod delete_offsets;
 pub mod describe;
 pub mod describe_offsets;
@@ -10,6 +9,7 @@ pub mod fetch;
 pub mod heartbeat;
 pub mod jobs;
 mod limits;
+mod response_builder;
 pub mod state;
 
 use kafka_protocol::protocol::StrBytes;

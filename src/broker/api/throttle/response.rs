@@ -9,6 +9,7 @@ use klamm_protocol::bucket::{DescribeBucketResponse, TakeBucketResponse};
 use klamm_protocol::connections::DescribeConnectionsResponse;
 use klamm_protocol::doctor::{DescribeProblemsResponse, FindUnreadResponse};
 use klamm_protocol::events::{CopyEventsResponse, DescribeEventsResponse};
+use klamm_protocol::fast_path::produce::ProduceResponse;
 use klamm_protocol::front::{ActAsResponse, AppendAtResponse, ForwardHttpResponse};
 use klamm_protocol::jobs::{
     CallWorkersResponse, DescribeJobsResponse, FindIdleWorkersResponse, SkipJobResponse,
@@ -25,7 +26,6 @@ use klamm_protocol::share::{
 use klamm_protocol::share_state::StateResponse;
 use klamm_protocol::streams::{StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse};
 use klamm_protocol::supplement;
-use klamm_protocol::usual::produce::ProduceResponse;
 use klamm_protocol::voters::AlterVoterResponse;
 
 /// A response that may have the field `throttle_time_ms`. Versions without it ignore the value.

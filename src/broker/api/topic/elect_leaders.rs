@@ -13,7 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::Broker;
 use crate::api::forward::{LEAST_TIMEOUT, mutate};
-use crate::api::hand_overs::settled;
+use crate::api::leadership_transfers::settled;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::metadata::MetadataImage;
@@ -37,7 +37,7 @@ pub fn handle(cx: &Context, request: ElectLeadersRequest) -> Reply<ElectLeadersR
         |controller| async move {
             let mut response = controller.elect_leaders(request).await?;
             if is_preferred {
-                await_hand_overs(&broker, timeout, &mut response).await;
+                await_transfers(&broker, timeout, &mut response).await;
             }
             Ok(response)
         },
@@ -46,7 +46,7 @@ pub fn handle(cx: &Context, request: ElectLeadersRequest) -> Reply<ElectLeadersR
 }
 
 /// Sets an error for each partition whose preferred replica has not taken over in time.
-async fn await_hand_overs(broker: &Broker, timeout: Duration, response: &mut ElectLeadersResponse) {
+async fn await_transfers(broker: &Broker, timeout: Duration, response: &mut ElectLeadersResponse) {
     let is_waiting = |image: &MetadataImage| {
         response.replica_election_results.iter().any(|results| {
             let accepted = results

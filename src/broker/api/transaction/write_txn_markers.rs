@@ -40,13 +40,13 @@ pub fn handle(cx: &Context, request: WriteTxnMarkersRequest) -> Reply<WriteTxnMa
     if let Err(code) = cx.check_api() {
         return Reply::Now(refuse(request.markers, code));
     }
-    let patience = cx.session.node().map_or(Duration::MAX, |_| NODE_TIMEOUT);
+    let time_limit = cx.session.node().map_or(Duration::MAX, |_| NODE_TIMEOUT);
     let versions = transaction_versions.into_iter().chain(repeat(0));
     let answers: Vec<_> = request
         .markers
         .into_iter()
         .zip(versions)
-        .map(|(marker, version)| write(cx.broker(), marker, version, patience))
+        .map(|(marker, version)| write(cx.broker(), marker, version, time_limit))
         .collect();
     Reply::later(async move {
         WriteTxnMarkersResponse::default().with_markers(join_many(answers).await)
@@ -77,7 +77,7 @@ fn write(
     broker: &Broker,
     marker: WritableTxnMarker,
     transaction_version: i8,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Pending<WritableTxnMarkerResult> {
     let end = EndOfTransaction {
         producer: Producer {
@@ -106,7 +106,7 @@ fn write(
                 end,
             );
             async move {
-                let written = timeout(patience, written)
+                let written = timeout(time_limit, written)
                     .await
                     .unwrap_or(Err(ErrorCode::RequestTimedOut));
                 let code = written.map_or_else(|code| code.code(), |()| 0);

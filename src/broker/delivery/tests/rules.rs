@@ -25,7 +25,7 @@ use klamm_protocol::share::{ACCEPT, REJECT, RELEASE};
 use klamm_protocol::share_state::{INITIALIZE, PartitionState, READ, SUMMARIZE, Unaccepted, WRITE};
 
 const LOCKS: usize = 6;
-const STEPS_WITH_MISHAPS: usize = 600;
+const STEPS_WITH_FAULTS: usize = 600;
 
 type Verdict = Result<(), &'static str>;
 
@@ -319,16 +319,16 @@ fn run(seed: u64, config: &Arc<ShareGroupConfig>) -> Verdict {
     world.ask(INITIALIZE, PartitionState::default()).unwrap();
     let mut leader = world.load(config, random);
     let mut latest: Vec<i64> = Vec::new();
-    for step in 0..20 * STEPS_WITH_MISHAPS {
-        let has_mishaps = step < STEPS_WITH_MISHAPS;
+    for step in 0..20 * STEPS_WITH_FAULTS {
+        let has_faults = step < STEPS_WITH_FAULTS;
         let time_before = world.now.time;
         match random.below(100) {
-            0 if has_mishaps => leader = world.load(config, random),
-            1 if has_mishaps => {
+            0 if has_faults => leader = world.load(config, random),
+            1 if has_faults => {
                 world.elect(seed % 2 * random.pick(&[0, 3, 15]));
                 leader = world.load(config, random);
             }
-            2 if has_mishaps => world.now.time += random.pick(&[-4000, 4000]),
+            2 if has_faults => world.now.time += random.pick(&[-4000, 4000]),
             3..6 => {
                 let late = world
                     .sent
@@ -338,13 +338,13 @@ fn run(seed: u64, config: &Arc<ShareGroupConfig>) -> Verdict {
                     .cloned();
                 late.map(|write| world.ask(WRITE, write));
             }
-            6..20 if has_mishaps => world.produce(random),
+            6..20 if has_faults => world.produce(random),
             20..35 => world
                 .write(&mut leader)
                 .unwrap_or_else(|_| leader = world.load(config, random)),
             35..45 => world.wait(&mut leader.deliveries),
             _ if !leader.has_written => {}
-            45..48 if has_mishaps => world.skip(&mut leader, random)?,
+            45..48 if has_faults => world.skip(&mut leader, random)?,
             45..65 => world.scan(
                 &mut leader.deliveries,
                 random.pick(&[Scan::Ahead, Scan::Refill]),
@@ -389,7 +389,7 @@ fn run(seed: u64, config: &Arc<ShareGroupConfig>) -> Verdict {
                     leader.deliveries.archived(given_up.offsets);
                 }
             }
-            98.. if world.is_finished()? && !has_mishaps => return Ok(()),
+            98.. if world.is_finished()? && !has_faults => return Ok(()),
             _ => {}
         }
         latest.resize(world.log.len(), 0);

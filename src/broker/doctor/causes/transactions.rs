@@ -46,7 +46,7 @@ pub struct OpenTransaction<'a> {
     pub began: TimestampMs,
     pub timeout_ms: i32,
     /// For how long the transactions of its producer may be open.
-    pub patience_ms: i64,
+    pub stall_threshold_ms: i64,
     /// Each with the partitions that the transaction includes.
     pub topics: Vec<(&'a str, Vec<&'a LogFacts>)>,
 }
@@ -64,7 +64,7 @@ impl OpenTransaction<'_> {
             .fold(self.began, i64::max);
         let open_ms = now - self.began;
         let is_busy = open_ms < BUSY_MS && now - written < SILENT_MS;
-        if is_busy || open_ms < self.patience_ms {
+        if is_busy || open_ms < self.stall_threshold_ms {
             return Vec::new();
         }
         let advice = format!(

@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// The interval after a start or a new node, until enough clocks are known.
 const HURRIED_INTERVAL: Duration = Duration::from_millis(250);
 /// A later response says too little about the time.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Nodes that start together answer within this time.
 const UNKNOWN_REPORTED_AFTER: Duration = Duration::from_secs(30);
 const KIND: &str = "wrong-clock";
@@ -56,11 +56,11 @@ async fn read(broker: &Broker, node: BrokerId) {
             .await
     };
     // The timeout does not expire if this process was paused and the response has arrived.
-    if let Ok(Ok(response)) = timeout(PATIENCE, asking).await
+    if let Ok(Ok(response)) = timeout(TIMEOUT, asking).await
         && response.error_code == 0
-        && broker.clock.mono().since(sent) <= PATIENCE
+        && broker.clock.mono().since(sent) <= TIMEOUT
         // The own clock has not jumped meanwhile.
-        && u128::from(broker.clock.wall_ms().abs_diff(sent_ms)) <= 2 * PATIENCE.as_millis()
+        && u128::from(broker.clock.wall_ms().abs_diff(sent_ms)) <= 2 * TIMEOUT.as_millis()
     {
         broker
             .membership

@@ -28,14 +28,14 @@ impl Default for LargeFrames {
 
 /// The memory of the incomplete frame of one stream.
 #[derive(Default)]
-pub(super) enum Turn {
+pub(super) enum FramePermit {
     #[default]
     Needless,
     Waiting(BoxFuture<'static, OwnedSemaphorePermit>),
     Granted(OwnedSemaphorePermit),
 }
 
-impl Turn {
+impl FramePermit {
     /// Ready when a frame of this size may be read. One that exceeds the share takes all of it.
     pub fn poll(&mut self, memory: &LargeFrames, size: usize, cx: &mut Context<'_>) -> Poll<()> {
         if let Self::Needless = self {
@@ -78,7 +78,7 @@ mod tests {
             LargeFrames::default(),
             &mut Context::from_waker(Waker::noop()),
         );
-        let (mut first, mut second) = (Turn::default(), Turn::default());
+        let (mut first, mut second) = (FramePermit::default(), FramePermit::default());
         assert!(first.poll(&memory, usize::MAX, cx).is_ready());
         let records = first
             .complete(Bytes::from_static(b"header and records"))

@@ -4,7 +4,7 @@ use std::future::{pending, poll_fn};
 use std::io;
 use std::task::ready;
 
-use super::large_frames::Turn;
+use super::large_frames::FramePermit;
 use super::task::Task;
 use crate::Broker;
 use klamm_base::memory::Share;
@@ -49,7 +49,7 @@ impl Task {
         let silence = self.options.max_wait + self.broker.peers.silence_limit();
         let timeout = self.timeout().min(silence);
         let mut expires = self.broker.clock.mono() + timeout;
-        let (broker, mut turn) = (self.broker.clone(), Turn::default());
+        let (broker, mut permit) = (self.broker.clone(), FramePermit::default());
         while !self.is_over {
             if route.is_outdated() {
                 // This is no failure of the leader, which may already answer at its new address.
@@ -60,7 +60,7 @@ impl Task {
             let exchange = poll_fn(|cx| {
                 let _ = duplex.poll_send(cx)?;
                 if let Some(size) = duplex.large_frame() {
-                    ready!(turn.poll(&broker.replication.following.large_frames, size, cx));
+                    ready!(permit.poll(&broker.replication.following.large_frames, size, cx));
                 }
                 duplex.poll_receive(cx)
             });
@@ -72,13 +72,13 @@ impl Task {
                 let mut fetcher = self.fetcher.lock();
                 while let Some(frame) = duplex.next_frame(MAX_FRAME)? {
                     let message =
-                        ToFollower::read(turn.complete(frame)).map_err(io::Error::other)?;
+                        ToFollower::read(permit.complete(frame)).map_err(io::Error::other)?;
                     if message == ToFollower::Heartbeat {
                         duplex.release_memory();
                     }
                     fetcher.received(message);
                 }
-            } else if turn.is_waiting() {
+            } else if permit.is_waiting() {
                 expires = now + timeout;
             } else if expires <= now {
                 let reason = format!("the leader has sent nothing for {timeout:?}");

@@ -18,7 +18,7 @@ pub(super) fn of_partitions(broker: &Broker, led: &[Troubled], followed: &[Troub
 }
 
 /// `waiting` are the leads whose possible successors are too far behind.
-pub(super) fn of_hand_overs(broker: &Broker, waiting: Vec<TopicPartition>) {
+pub(super) fn of_transfers(broker: &Broker, waiting: Vec<TopicPartition>) {
     let own = broker.id;
     let concern = waiting.iter().min().map(|first| Concern {
         problem: format!(

@@ -117,7 +117,7 @@ fn review(
         };
         match &cause {
             Cause::Append(_) => progress.failing.push((topic_id, number)),
-            _ if !finding.hands_over => {}
+            _ if !finding.transfers_leadership => {}
             Cause::Disk => progress.stalled.push((topic_id, stall(&[]))),
             Cause::Followers(ids) => progress.stalled.push((topic_id, stall(ids))),
         }
@@ -139,7 +139,7 @@ fn review(
             number,
         ))
     });
-    concerns::of_hand_overs(broker, waiting.collect());
+    concerns::of_transfers(broker, waiting.collect());
     concerns::of_followers(broker, &progress.unreached, &progress.followers);
     *replication.progress.lock() = progress;
     suspects

@@ -23,12 +23,12 @@ use crate::output::{Format, note, print};
 use klamm_base::disk::RealDisk;
 use klamm_base::ids::BrokerId;
 use klamm_base::tasks::join_all;
-use klamm_controller::quorum::recovery::{Recovery, RecoveryError, Report, Wish};
+use klamm_controller::quorum::recovery::{Recovery, RecoveryError, RecoveryOptions, Report};
 use klamm_network::connection::{Address, Resolver};
 use klamm_network::peer::handshake::{greet, open};
 
 /// Longest time for a machine to accept a connection, and for a node to say who it is.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// A slow name server must not make a running node seem stopped.
 const LOOK_UP: Duration = Duration::from_secs(60);
 
@@ -75,7 +75,7 @@ pub struct Recover {
 }
 
 #[derive(Serialize)]
-struct Answer<'a> {
+struct Output<'a> {
     /// False for a dry run, and if no recovery is needed.
     recovered: bool,
     #[serde(flatten)]
@@ -102,15 +102,15 @@ impl Recover {
             .iter()
             .flatten()
             .try_for_each(|dir| check_owner(dir))?;
-        let wish = Wish {
+        let options = RecoveryOptions {
             new_cluster: self.new_cluster,
             lost: self.lost.map(BTreeSet::from_iter),
         };
-        let recovery = Recovery::read(Arc::new(RealDisk), &nodes, wish).map_err(failed)?;
+        let recovery = Recovery::read(Arc::new(RealDisk), &nodes, options).map_err(failed)?;
         let report = recovery.report();
         if self.dry_run || !report.is_needed {
             let recovered = false;
-            return format.print(&Answer { recovered, report }, || {
+            return format.print(&Output { recovered, report }, || {
                 text::findings(report) + text::unchanged(report)
             });
         }
@@ -130,7 +130,7 @@ impl Recover {
             CliError::failed_with_tip(error.to_string(), tip)
         })?;
         let recovered = true;
-        format.print(&Answer { recovered, report }, || text::next_steps(report))
+        format.print(&Output { recovered, report }, || text::next_steps(report))
     }
 }
 
@@ -186,11 +186,11 @@ async fn visit(address: &Address, cluster_id: &str) -> Found {
     let with_port = |ip| SocketAddr::new(ip, address.port);
     let targets: Vec<SocketAddr> = resolved.addresses.into_iter().map(with_port).collect();
     let connecting = TcpStream::connect(&targets[..]);
-    if !matches!(timeout(PATIENCE, connecting).await, Ok(Ok(_))) {
+    if !matches!(timeout(TIMEOUT, connecting).await, Ok(Ok(_))) {
         return Found::Nothing;
     }
     let greeting = async { greet(&open(address, -1, None, &resolver).await?, -1).await };
-    match timeout(PATIENCE, greeting).await {
+    match timeout(TIMEOUT, greeting).await {
         Ok(Ok(greeted)) if greeted.cluster_id == cluster_id => Found::Member,
         Ok(Ok(_)) => Found::Stranger,
         _ => Found::Unknown,

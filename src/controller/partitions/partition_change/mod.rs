@@ -1,6 +1,6 @@
 //! Computes every change of a partition's replicas, ISR, ELR and leader (`PartitionChangeBuilder`).
 //!
-//! Order of the steps: the leader's hand-over, complete the reassignment, ELR, election, successors, leader epoch if replicas were
+//! Order of the steps: the leader's leadership transfer, complete the reassignment, ELR, election, successors, leader epoch if replicas were
 //! removed, ELR fields, ISR, last known ELR, assignment.
 //!
 //! Invariants, which [`PartitionChangeBuilder::assert_invariants`] checks on every change:
@@ -8,7 +8,7 @@
 //!   any other election is marked as recovering
 //! - the ELR and the last known ELR are empty whenever the leader may commit records: they would not get
 //!   them. So the minimum ISR is the one that the leader uses
-//! - a running leader is replaced only at its own request ([`hand_over`])
+//! - a running leader is replaced only at its own request ([`leadership_transfer`])
 //! - without ELR, the ISR never becomes empty
 //!
 //! Invariants about choices:
@@ -21,14 +21,14 @@
 //!   `replicas_are_dropped_after_a_leader_that_stays_has_confirmed_its_flush`)
 //! - a change without effect writes no record (test `directories_move_with_their_replicas`)
 
-mod hand_over;
 mod invariants;
+mod leadership_transfer;
 
 use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
-pub use self::hand_over::LeaderState;
+pub use self::leadership_transfer::LeaderState;
 use klamm_base::config::replicas::MinIsr;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicId};
@@ -271,13 +271,13 @@ impl<'a> PartitionChangeBuilder<'a> {
         let joins = |r: &BrokerId| is_new(r) && !self.partition.isr.contains(r);
         let awaits_flush = self.awaits_flush && !self.removing.is_empty() && !isr.iter().any(joins);
         // The next leader flushes, too, which would hide that bug.
-        let awaits_hand_over = self.leader_runs()
+        let awaits_transfer = self.leader_runs()
             && self.removing.contains(&self.partition.leader)
             && !has_bug(Bug::UnsyncedNewReplica);
         let has_next_leader = isr.iter().any(|r| (self.acceptable)(*r));
         // A stopping leader needs the replicas that would be dropped as its successors.
         let would_go_offline = self.leader_state == LeaderState::Stopping && !has_next_leader;
-        if awaits_flush || awaits_hand_over || would_go_offline {
+        if awaits_flush || awaits_transfer || would_go_offline {
             self.needs_staying_leader = has_next_leader;
             return;
         }

@@ -30,7 +30,7 @@ pub enum Change {
     /// The new voters, and the cause in words.
     Voters(Voters, String),
     /// The leader must lose its vote, so this voter continues as leader.
-    HandOver(VoterKey),
+    LeadershipTransfer(VoterKey),
     /// These members have no vote and will not return.
     Remove(BTreeSet<VoterKey>),
 }
@@ -75,7 +75,7 @@ pub fn wrong_change(
 ) -> Option<Change> {
     let is_lost = |key: &VoterKey| {
         let view = members.get(key);
-        view.is_some_and(|view| view.silent_for >= rules.patience(key.id))
+        view.is_some_and(|view| view.silent_for >= rules.timeout(key.id))
     };
     let mut next: Voters = current.iter().copied().filter(is_lost).collect();
     next.insert(leader);
@@ -132,7 +132,7 @@ fn step_towards(seats: &Seats, next: Voters, aim: Aim) -> Option<Change> {
         false => {
             let mut staying = next.intersection(seats.current);
             if let Some(successor) = staying.find(|voter| seats.is_ready(voter)) {
-                return Some(Change::HandOver(*successor));
+                return Some(Change::LeadershipTransfer(*successor));
             }
             // Only a voter can take the lead.
             match next.len() {

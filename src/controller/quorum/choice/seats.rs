@@ -95,7 +95,7 @@ impl<'a> Seats<'a> {
     /// Whether a member has been silent for too long.
     pub fn is_lost(&self, key: &VoterKey) -> bool {
         let view = self.view(key);
-        !view.is_alive && view.silent_for >= self.rules.patience(key.id)
+        !view.is_alive && view.silent_for >= self.rules.timeout(key.id)
     }
 
     /// Whether the same node has returned with another directory.

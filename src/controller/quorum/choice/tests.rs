@@ -70,7 +70,7 @@ impl World {
                     self.voters = voters;
                     format!("{}: {cause}", ids(&self.voters))
                 }
-                Change::HandOver(successor) => {
+                Change::LeadershipTransfer(successor) => {
                     self.leader = successor;
                     format!("{} leads", successor.id)
                 }

@@ -178,12 +178,12 @@ impl MetadataQuorum {
             links,
             timeouts: options.timeouts,
         };
-        let handed_over = Arc::new(AtomicU64::new(0));
+        let transferred = Arc::new(AtomicU64::new(0));
         let network = Network {
             sender: sender.clone(),
             disk: disk.clone(),
             disks: disks.clone(),
-            handed_over: handed_over.clone(),
+            transferred: transferred.clone(),
         };
         let config = Arc::new(raft::config("klamm"));
         let raft = Raft::new(key, config, network, store.clone(), machine.clone())
@@ -204,7 +204,7 @@ impl MetadataQuorum {
             changed: Notify::new(),
             held_changed: Notify::new(),
             leaders: watch::Sender::new(None),
-            handed_over,
+            transferred,
             receiving: Receiving::default(),
             applicants: Mutex::default(),
             changing: tokio::sync::Mutex::new(()),

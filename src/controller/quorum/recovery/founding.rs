@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::error::{RecoveryError, refused};
 use super::node::METADATA_DIR;
 use super::plan::rebuilt;
-use super::{Recovery, Wish, remove};
+use super::{Recovery, RecoveryOptions, remove};
 use crate::quorum::error::QuorumError;
 use crate::quorum::raft::{LogId, Membership, StoredMembership, Vote, VoterKey, VoterNode};
 use crate::quorum::snapshot_file::SnapshotDir;
@@ -132,11 +132,11 @@ pub fn finish(
     };
     snapshots.write(&last, &StoredMembership::new(Some(last), members), &image)?;
     VoterFiles::create(disk.clone(), &snapshots.dir, key, Vote::new(1, key))?;
-    let wish = Wish {
+    let options = RecoveryOptions {
         new_cluster: true,
         lost: None,
     };
-    Ok(Recovery::read(disk, &[vec![dir.to_owned()]], wish)?
+    Ok(Recovery::read(disk, &[vec![dir.to_owned()]], options)?
         .apply()?
         .cluster_id)
 }

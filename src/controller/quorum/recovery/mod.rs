@@ -26,7 +26,7 @@ use std::sync::Arc;
 pub use self::error::RecoveryError;
 use self::node::StoppedNode;
 use self::plan::Plan;
-pub use self::plan::Wish;
+pub use self::plan::RecoveryOptions;
 pub use self::report::{LogReport, NodeReport, Outcome, PartitionReport, Report};
 use super::error::QuorumError;
 use super::snapshot_file::SnapshotDir;
@@ -60,12 +60,12 @@ impl Recovery {
     pub fn read(
         disk: Arc<dyn Disk>,
         nodes: &[Vec<PathBuf>],
-        wish: Wish,
+        options: RecoveryOptions,
     ) -> Result<Self, RecoveryError> {
         let nodes = nodes.iter().map(|dirs| StoppedNode::read(&disk, dirs));
         let mut nodes = nodes.collect::<Result<Vec<_>, _>>()?;
         nodes.sort_by_key(|node| std::cmp::Reverse(node.metadata.last));
-        let plan = Plan::new(&nodes, wish)?;
+        let plan = Plan::new(&nodes, options)?;
         Ok(Self { disk, nodes, plan })
     }
 

@@ -32,7 +32,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// What the operator asks for.
 #[derive(Clone, Debug, Default)]
-pub struct Wish {
+pub struct RecoveryOptions {
     /// The given nodes become a cluster of their own, with a new id and secret.
     pub new_cluster: bool,
     /// The nodes that will not return. `None`: the other voters.
@@ -59,15 +59,15 @@ struct Survivors<'a> {
 
 impl Plan {
     /// The first of `nodes` has the newest metadata.
-    pub fn new(nodes: &[StoppedNode], wish: Wish) -> Result<Self, RecoveryError> {
+    pub fn new(nodes: &[StoppedNode], options: RecoveryOptions) -> Result<Self, RecoveryError> {
         let Some(cluster) = nodes.first().and_then(|it| it.metadata.image.cluster()) else {
             return Err(refused(
                 "no given node has received the metadata of a cluster",
                 "recover from another node",
             ));
         };
-        check_given(nodes, &wish)?;
-        let survivors = Survivors::new(nodes, wish)?;
+        check_given(nodes, &options)?;
+        let survivors = Survivors::new(nodes, options)?;
         let cluster_id = match survivors.is_new_cluster {
             true => uuid64::to_string(uuid64::random()),
             false => cluster.cluster_id.to_string(),
@@ -90,7 +90,7 @@ impl Plan {
     }
 }
 
-fn check_given(nodes: &[StoppedNode], wish: &Wish) -> Result<(), RecoveryError> {
+fn check_given(nodes: &[StoppedNode], options: &RecoveryOptions) -> Result<(), RecoveryError> {
     let ids: BTreeSet<BrokerId> = nodes.iter().map(|node| node.key.id).collect();
     if ids.len() < nodes.len() {
         return Err(refused(
@@ -99,7 +99,7 @@ fn check_given(nodes: &[StoppedNode], wish: &Wish) -> Result<(), RecoveryError> 
         ));
     }
     let is_half_new = nodes.iter().any(|node| node.interrupted == Some(true));
-    if is_half_new && !wish.new_cluster {
+    if is_half_new && !options.new_cluster {
         return Err(refused(
             "an interrupted recovery has begun to create a new cluster from these directories",
             "repeat the command with --new-cluster",
@@ -116,7 +116,7 @@ fn check_given(nodes: &[StoppedNode], wish: &Wish) -> Result<(), RecoveryError> 
 }
 
 impl<'a> Survivors<'a> {
-    fn new(given: &'a [StoppedNode], wish: Wish) -> Result<Self, RecoveryError> {
+    fn new(given: &'a [StoppedNode], options: RecoveryOptions) -> Result<Self, RecoveryError> {
         let metadata = &given[0].metadata;
         let is_absent = |id: &BrokerId| given.iter().all(|node| node.key.id != *id);
         let members = metadata.members.nodes().map(|(key, _)| key.id);
@@ -127,7 +127,7 @@ impl<'a> Survivors<'a> {
         // A minority of the voters may remain, with records that no other node has.
         let is_unclear =
             voters.iter().filter(|id| is_absent(id)).count() > voters.len().div_ceil(2);
-        if is_unclear && wish.lost.is_none() && !wish.new_cluster {
+        if is_unclear && options.lost.is_none() && !options.new_cluster {
             let voters: Vec<_> = voters.iter().map(BrokerId::to_string).collect();
             return Err(refused(
                 "other voters may remain, so it is not clear which voters are lost",
@@ -137,7 +137,7 @@ impl<'a> Survivors<'a> {
                 ),
             ));
         }
-        let named = wish
+        let named = options
             .lost
             .unwrap_or_else(|| voters.into_iter().filter(is_absent).collect());
         if let Some(id) = named.iter().find(|id| !absent.contains(id)) {
@@ -146,7 +146,7 @@ impl<'a> Survivors<'a> {
                 "correct --lost; without it, --dry-run lists the nodes",
             ));
         }
-        let returning = match wish.new_cluster {
+        let returning = match options.new_cluster {
             true => BTreeSet::new(),
             false => &members - &named,
         };
@@ -162,7 +162,7 @@ impl<'a> Survivors<'a> {
             given,
             lost: &absent - &returning,
             returning,
-            is_new_cluster: wish.new_cluster,
+            is_new_cluster: options.new_cluster,
         };
         if survivors.is_new_cluster && survivors.host().is_none() {
             return Err(refused(

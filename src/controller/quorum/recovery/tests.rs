@@ -101,13 +101,17 @@ fn disk_with(nodes: &[BrokerId]) -> SimulatedDisk {
     disk
 }
 
-fn read(disk: &SimulatedDisk, nodes: &[BrokerId], wish: Wish) -> Result<Recovery, RecoveryError> {
+fn read(
+    disk: &SimulatedDisk,
+    nodes: &[BrokerId],
+    options: RecoveryOptions,
+) -> Result<Recovery, RecoveryError> {
     let nodes: Vec<_> = nodes.iter().map(|node| vec![dir(*node)]).collect();
-    Recovery::read(Arc::new(disk.clone()), &nodes, wish)
+    Recovery::read(Arc::new(disk.clone()), &nodes, options)
 }
 
-fn new_cluster() -> Wish {
-    Wish {
+fn new_cluster() -> RecoveryOptions {
+    RecoveryOptions {
         new_cluster: true,
         lost: None,
     }
@@ -143,7 +147,7 @@ fn partitions(image: &MetadataImage) -> Vec<PartitionRegistration> {
 #[test]
 fn report_says_what_each_partition_loses() {
     let disk = disk_with(&[1]);
-    let recovery = read(&disk, &[1], Wish::default()).unwrap();
+    let recovery = read(&disk, &[1], RecoveryOptions::default()).unwrap();
     let report = recovery.report();
     assert_eq!(report.lost_nodes, [2, 3]);
     assert_eq!(report.returning_nodes, [4, 5]);
@@ -162,8 +166,14 @@ fn report_says_what_each_partition_loses() {
 fn remaining_node_leads_and_lost_replicas_are_marked() {
     simulate(async || {
         let disk = disk_with(&[1]);
-        read(&disk, &[1], Wish::default()).unwrap().apply().unwrap();
-        let again = read(&disk, &[1], Wish::default()).unwrap().apply().unwrap();
+        read(&disk, &[1], RecoveryOptions::default())
+            .unwrap()
+            .apply()
+            .unwrap();
+        let again = read(&disk, &[1], RecoveryOptions::default())
+            .unwrap()
+            .apply()
+            .unwrap();
         assert!(!again.is_needed);
         let quorum = open(&disk, 1).await.unwrap();
         let image = quorum.lead().await.unwrap();
@@ -233,10 +243,13 @@ fn backup_of_one_secured_node_stays_eligible_and_has_no_client_files_of_the_orig
 #[test]
 fn recovery_can_be_repeated_after_a_power_failure_at_any_point() {
     simulate(async || {
-        for (nodes, wish) in [(&[1][..], Wish::default()), (&[1, 3], new_cluster())] {
+        for (nodes, options) in [
+            (&[1][..], RecoveryOptions::default()),
+            (&[1, 3], new_cluster()),
+        ] {
             for changes in 0.. {
                 let disk = disk_with(nodes);
-                let recovery = read(&disk, nodes, wish.clone()).unwrap();
+                let recovery = read(&disk, nodes, options.clone()).unwrap();
                 disk.stop_after(changes);
                 let is_done = recovery.apply().is_ok();
                 disk.crash(Crash::Power { seed: changes });
@@ -244,7 +257,10 @@ fn recovery_can_be_repeated_after_a_power_failure_at_any_point() {
                     let refusal = open(&disk, 1).await.err();
                     assert!(matches!(refusal, Some(QuorumError::Recovering { .. })));
                 }
-                let report = read(&disk, nodes, wish.clone()).unwrap().apply().unwrap();
+                let report = read(&disk, nodes, options.clone())
+                    .unwrap()
+                    .apply()
+                    .unwrap();
                 let quorum = open(&disk, report.nodes[0].node).await.unwrap();
                 let image = quorum.lead().await.unwrap();
                 assert_eq!(*image.cluster().unwrap().cluster_id, report.cluster_id);
@@ -263,16 +279,16 @@ fn recovery_can_be_repeated_after_a_power_failure_at_any_point() {
 fn recovery_is_refused_unless_it_is_safe() {
     let disk = disk_with(&[1, 4]);
     let refusal = |nodes: &[BrokerId], lost: &[BrokerId]| {
-        let wish = Wish {
+        let options = RecoveryOptions {
             new_cluster: false,
             lost: Some(lost.iter().copied().collect()),
         };
-        read(&disk, nodes, wish).err().unwrap().to_string()
+        read(&disk, nodes, options).err().unwrap().to_string()
     };
     assert!(refusal(&[4], &[1]).contains("a majority of the voters is not lost"));
     assert!(refusal(&[1], &[2, 9]).contains("node 9 is not one of the other nodes"));
     assert!(refusal(&[7], &[]).contains("is no data directory"));
-    let unclear = read(&disk, &[4], Wish::default()).err().unwrap();
+    let unclear = read(&disk, &[4], RecoveryOptions::default()).err().unwrap();
     assert!(
         unclear
             .to_string()
@@ -288,7 +304,9 @@ fn voters_that_may_remain_are_not_taken_for_lost() {
     for (voters, node) in [(&[1, 2][..], 3), (&[1, 2, 3, 4], 1)] {
         let disk = SimulatedDisk::default();
         write_node_of(voters, &disk, node, 0);
-        let refusal = read(&disk, &[node], Wish::default()).err().unwrap();
+        let refusal = read(&disk, &[node], RecoveryOptions::default())
+            .err()
+            .unwrap();
         assert!(refusal.to_string().contains("not clear"), "{refusal}");
     }
 }

@@ -112,7 +112,7 @@ fn idle_leader_whose_disk_fails_is_replaced() {
 }
 
 #[test]
-fn leader_with_a_full_disk_hands_over() {
+fn leader_with_a_full_disk_transfers_leadership() {
     simulate(async || {
         let cluster = impatient_cluster().await;
         let old = cluster.leader_id().await;

@@ -169,14 +169,14 @@ fn slow_disk_does_not_cost_the_lead() {
 }
 
 #[test]
-fn leader_hands_over() {
+fn leader_transfers_leadership() {
     simulate(async || {
         let cluster = Cluster::of(3).await;
         let old = cluster.leader_id().await;
         // On a busy machine, no other member may have everything in time. Then the leader keeps the
         // lead, and can try again.
         for _ in 0..100 {
-            cluster.nodes[&old].port().hand_over().await;
+            cluster.nodes[&old].port().transfer_leadership().await;
             if cluster.leader_id().await != old {
                 break;
             }

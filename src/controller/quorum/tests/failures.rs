@@ -30,7 +30,7 @@ async fn survive_failures(seed: u64, rounds: usize) {
                     .cut
                     .extend([(node, other), (other, node)]);
             }
-            2 => cluster.nodes[&node].port().hand_over().await,
+            2 => cluster.nodes[&node].port().transfer_leadership().await,
             _ => cluster.disks[&node].stop_after(random(12)),
         }
         for n in 0..4 {

@@ -36,8 +36,8 @@ fn first_node_may_fail_as_soon_as_it_shows_three_voters() {
                 tokio::task::yield_now().await;
             }
         };
-        let patience = Duration::from_secs(30);
-        tokio::time::timeout(patience, shown).await.unwrap();
+        let time_limit = Duration::from_secs(30);
+        tokio::time::timeout(time_limit, shown).await.unwrap();
         cluster.kill(1).await;
         cluster.works().await;
     });

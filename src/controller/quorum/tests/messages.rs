@@ -29,7 +29,7 @@ fn requests() -> Vec<Request> {
         }),
         Request::Vote {
             request: VoteRequest::new(Vote::new(4, key(2)), Some(id(8))),
-            is_handed_over: true,
+            is_transfer: true,
         },
         Request::Snapshot(SnapshotPart {
             vote: Vote::new_committed(3, key(1)),

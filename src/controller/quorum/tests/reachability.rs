@@ -27,7 +27,7 @@ impl Cluster {
 }
 
 #[test]
-fn unreachable_leader_hands_over_and_is_no_successor_until_it_returns() {
+fn unreachable_leader_transfers_leadership_and_is_no_successor_until_it_returns() {
     simulate(async || {
         let cluster = Cluster::blocking(3, &[(2, 1), (3, 1)]).await;
         let leader = until("another leader", || {

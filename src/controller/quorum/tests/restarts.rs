@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::*;
 use crate::quorum::log::format::next_index;
-use crate::quorum::recovery::{Recovery, Wish};
+use crate::quorum::recovery::{Recovery, RecoveryOptions};
 use crate::quorum::voter_files::read_held;
 use klamm_base::metadata::Endpoint;
 use klamm_base::metadata::testing::broker;
@@ -230,7 +230,7 @@ fn recovered_cluster_takes_its_other_members_back_and_ignores_lost_voters() {
         };
         meta_properties::write(&disk, Path::new("/data"), &properties).unwrap();
         let dirs = [vec!["/data".into()]];
-        let recovery = Recovery::read(Arc::new(disk.clone()), &dirs, Wish::default());
+        let recovery = Recovery::read(Arc::new(disk.clone()), &dirs, RecoveryOptions::default());
         assert_eq!(recovery.unwrap().apply().unwrap().returning_nodes, [other]);
         cluster.disks.insert(first, disk);
         cluster.restart(first).await;

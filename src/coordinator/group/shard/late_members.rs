@@ -16,7 +16,7 @@ use klamm_base::time::millis;
 use klamm_base::words::{duration, plural};
 
 /// By default, members hear of a rebalance within 3 or 5 seconds.
-const PATIENCE: Duration = Duration::from_secs(7);
+const TIMEOUT: Duration = Duration::from_secs(7);
 
 /// A static member restarts after this time without heartbeats. Its group would be stuck a little later.
 const SILENT_FOR: Duration = Duration::from_secs(20);
@@ -133,9 +133,9 @@ impl GroupShard {
         let since = at.now.since(session.start);
         let left = session.end.since(at.now);
         // A healthy member may send only three heartbeats in a session.
-        if since >= PATIENCE && (state != GroupState::Stable || since > left) {
+        if since >= TIMEOUT && (state != GroupState::Stable || since > left) {
             return Some(Delay::Silent { since, left });
         }
-        (awaited >= PATIENCE).then_some(Delay::Busy(awaited))
+        (awaited >= TIMEOUT).then_some(Delay::Busy(awaited))
     }
 }

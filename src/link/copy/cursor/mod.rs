@@ -37,7 +37,7 @@ pub struct Cursor {
 }
 
 /// The source's answer for one partition.
-pub struct Answer {
+pub struct PartitionResponse {
     pub records: Bytes,
     /// -1 if the source has not read the partition.
     pub high_watermark: Offset,
@@ -168,7 +168,7 @@ impl Cursor {
     }
 
     /// For the answer to a fetch at [`Self::fetch_offset`].
-    pub fn judge(&mut self, answer: &Answer, at: Circumstances) -> Result<Step, Stop> {
+    pub fn judge(&mut self, answer: &PartitionResponse, at: Circumstances) -> Result<Step, Stop> {
         // A longer time does not bring back the tombstones that the source has removed meanwhile.
         if !self.may_miss_tombstones(at) {
             self.tombstone_ms = at.tombstone_ms;
@@ -224,7 +224,7 @@ impl Cursor {
     fn compare(
         &self,
         last: &BatchHeader,
-        answer: &Answer,
+        answer: &PartitionResponse,
         at: Circumstances,
     ) -> Result<Option<usize>, Stop> {
         let differs = Stop::Differs(last.base_offset);

@@ -38,8 +38,8 @@ fn header(batch: &Bytes) -> BatchHeader {
     BatchHeader::parse(batch).unwrap()
 }
 
-fn answer(log_start: Offset, batches: &[Bytes], high_watermark: Offset) -> Answer {
-    Answer {
+fn answer(log_start: Offset, batches: &[Bytes], high_watermark: Offset) -> PartitionResponse {
+    PartitionResponse {
         records: batches.concat().into(),
         high_watermark,
         log_start,

@@ -21,7 +21,7 @@ use klamm_base::tasks::{blocking, spawn_isolated};
 use klamm_base::time::Clock;
 
 const PRIVATE: u32 = 0o600;
-const LOCK_PATIENCE: Duration = Duration::from_secs(60);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_POLL: Duration = Duration::from_millis(20);
 /// After a failed renewal, commands use the valid token for this long without another attempt.
 const PAUSE_MS: i64 = 10_000;
@@ -157,7 +157,7 @@ impl SavedLogin {
                 }
             }
         };
-        let locked = timeout(LOCK_PATIENCE, locking).await;
+        let locked = timeout(LOCK_TIMEOUT, locking).await;
         locked
             .unwrap_or_else(|_| Err("another command holds it".into()))
             .map_err(failed)?;

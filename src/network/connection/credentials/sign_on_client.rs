@@ -11,14 +11,14 @@ use tokio::time::timeout;
 
 use crate::connection::Address;
 use crate::http;
-use crate::security::sasl::sign_on::PATIENCE;
+use crate::security::sasl::sign_on::TIMEOUT;
 use crate::security::sasl::sign_on::messages::{Outcome, PATH, Refusal, Step};
 use crate::security::tls::TlsClient;
 use klamm_base::urls::is_loopback_host;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A node delays its refusals by up to five seconds.
-const ANSWER_TIMEOUT: Duration = PATIENCE.saturating_add(Duration::from_secs(7));
+const ANSWER_TIMEOUT: Duration = TIMEOUT.saturating_add(Duration::from_secs(7));
 const ANSWER_BYTES: usize = 1 << 20;
 
 #[derive(Clone)]

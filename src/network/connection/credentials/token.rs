@@ -31,7 +31,7 @@ const PROVIDER: &str = "provider.";
 
 /// Between the fields of a message (RFC 7628).
 const SEPARATOR: &str = "\u{1}";
-const PATIENCE: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 /// Between two requests to the provider after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
 /// In seconds, for a provider that does not tell.
@@ -60,12 +60,12 @@ pub struct TokenProvider {
 pub(super) struct Tokens {
     source: TokenSource,
     extensions: Vec<String>,
-    last: Mutex<Option<Answer>>,
+    last: Mutex<Option<TokenResponse>>,
 }
 
 /// Of the provider.
 #[derive(Clone)]
-struct Answer {
+struct TokenResponse {
     token: Result<String, String>,
     ask_again_at: Instant,
     expires_at: Instant,
@@ -112,24 +112,24 @@ impl Tokens {
         if let Some(last) = last.as_ref().filter(|it| began < it.ask_again_at) {
             return last.token.clone();
         }
-        let asked = timeout(PATIENCE, provider.ask()).await;
+        let asked = timeout(TIMEOUT, provider.ask()).await;
         let asked =
-            asked.unwrap_or_else(|_| Err(format!("no answer within {} s", PATIENCE.as_secs())));
+            asked.unwrap_or_else(|_| Err(format!("no answer within {} s", TIMEOUT.as_secs())));
         let now = Instant::now();
         let ask_again_at = now + PAUSE;
         let answer = match (asked, last.filter(|it| now < it.expires_at)) {
-            (Ok((token, lifetime)), _) => Answer {
+            (Ok((token, lifetime)), _) => TokenResponse {
                 token: Ok(token),
                 ask_again_at: began + lifetime / 2,
                 expires_at: began + lifetime,
             },
-            (Err(_), Some(valid)) => Answer {
+            (Err(_), Some(valid)) => TokenResponse {
                 ask_again_at,
                 ..valid
             },
             (Err(why), None) => {
                 let url = provider.url.split('?').next().unwrap_or_default();
-                Answer {
+                TokenResponse {
                     token: Err(format!("no token from {url}: {why}")),
                     ask_again_at,
                     expires_at: now,
@@ -196,7 +196,7 @@ pub(super) fn from_texts<'a>(
 
 async fn from_file(path: &str) -> Result<String, String> {
     let own = path.to_owned();
-    let read = timeout(PATIENCE, blocking(move || read_file(&own))).await;
+    let read = timeout(TIMEOUT, blocking(move || read_file(&own))).await;
     let read = read.unwrap_or_else(|_| Err("its disk does not answer".into()));
     let bytes = read.map_err(|why| format!("cannot read the token in {path}: {why}"))?;
     let (text, ..) = encoding_rs::UTF_8.decode(&bytes);

@@ -25,7 +25,7 @@ use klamm_base::tasks::blocking;
 use klamm_base::urls::{Url, is_tls, server_of, web_url};
 
 const SIZE: usize = 1 << 20;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const REDIRECTS: usize = 10;
 
 /// Where the keys are, and which servers are trusted.
@@ -82,8 +82,8 @@ impl Origin {
                 None => self.fetch(&self.url).await,
             }
         };
-        let read = tokio::time::timeout(PATIENCE, reading).await;
-        read.unwrap_or_else(|_| Err(format!("no answer within {} s", PATIENCE.as_secs())))
+        let read = tokio::time::timeout(TIMEOUT, reading).await;
+        read.unwrap_or_else(|_| Err(format!("no answer within {} s", TIMEOUT.as_secs())))
     }
 
     pub(super) async fn discover(&self) -> Result<Endpoints, String> {

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::progress::{Progress, Standing, Subscription, Upto};
 use super::reading::look_up;
-use super::state::{Instance, JOIN_PATIENCE, without_metadata};
+use super::state::{Instance, JOIN_TIMEOUT, without_metadata};
 use crate::spelling::{number, required_number};
 use crate::v2::common::{illegal_state, kafka_error, no_partition};
 use klamm_base::ids::{Offset, TopicPartition};
@@ -145,7 +145,7 @@ impl Call<'_> {
     }
 
     pub async fn assignment(self) -> Result<Response, Error> {
-        if let Ok(settled) = timeout(JOIN_PATIENCE, self.instance.settled()).await {
+        if let Ok(settled) = timeout(JOIN_TIMEOUT, self.instance.settled()).await {
             settled?;
         }
         let progress = self.instance.progress.borrow();

@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::progress::{Progress, Standing, Step, steps};
-use super::state::{Instance, JOIN_PATIENCE};
+use super::state::{Instance, JOIN_TIMEOUT};
 use crate::spelling::V2;
 use crate::v2::common::{illegal_state, kafka_error};
 use crate::v2::records::page::Page;
@@ -41,7 +41,7 @@ pub async fn read(
     let latest = Instant::now() + LONGEST_WAIT;
     instance.change(Progress::mark_processed);
     let has_assignment = |it: &Progress| *it.standing() != Standing::Subscribing;
-    let _ = timeout(JOIN_PATIENCE, instance.until(&has_assignment)).await;
+    let _ = timeout(JOIN_TIMEOUT, instance.until(&has_assignment)).await;
     let wait = asked.min(instance.settings.timeout).min(LONGEST_WAIT);
     let reading = Reading {
         instance,

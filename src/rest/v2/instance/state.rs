@@ -25,7 +25,7 @@ use klamm_network::security::Principal;
 use klamm_web::{Caller, Error, Share};
 
 /// Longest time for which a call waits for a rebalance. It outlasts the session of a dead member.
-pub const JOIN_PATIENCE: Duration = Duration::from_secs(15);
+pub const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Each principal has its own names, so it can neither find nor block the instances of others.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -131,7 +131,7 @@ impl Instance {
 
     /// Like [`settled`](Self::settled), with a limit.
     pub async fn membership(&self) -> Result<Membership, Error> {
-        let settled = timeout(JOIN_PATIENCE, self.settled()).await;
+        let settled = timeout(JOIN_TIMEOUT, self.settled()).await;
         settled.map_err(|_| try_again("the group is still rebalancing"))?
     }
 

@@ -23,7 +23,7 @@ use self::clients::{Client, Clients};
 use self::explain::Cause;
 use self::response::Expected;
 use super::threads::Threads;
-use super::{Answer, Failure, Listed, Page, Progress, Store};
+use super::{Failure, Listed, Page, Progress, ResponseFuture, Store};
 use klamm_base::config::bucket_url::Provider;
 use klamm_base::config::def::bucket::BucketConfig;
 
@@ -72,7 +72,7 @@ impl Cloud {
         expected: Expected,
         progress: Progress,
         request: impl Future<Output = Result<T, Cause>> + Send + 'static,
-    ) -> Answer<T> {
+    ) -> ResponseFuture<T> {
         let bucket = self.bucket.clone();
         self.threads.run(async move {
             // The library keeps them for the request. A separate step shows whose error it is.
@@ -87,14 +87,19 @@ impl Cloud {
 }
 
 impl Store for Cloud {
-    fn put(&self, name: String, bytes: Bytes, progress: Progress) -> Answer<()> {
+    fn put(&self, name: String, bytes: Bytes, progress: Progress) -> ResponseFuture<()> {
         let bucket = self.bucket.clone();
         self.run(Expected::Anything, progress, async move {
             bucket.put(&name, bytes).await
         })
     }
 
-    fn get(&self, name: String, range: Option<Range<u64>>, progress: Progress) -> Answer<Bytes> {
+    fn get(
+        &self,
+        name: String,
+        range: Option<Range<u64>>,
+        progress: Progress,
+    ) -> ResponseFuture<Bytes> {
         let bucket = self.bucket.clone();
         let answer = self.run(Expected::Object, progress.clone(), async move {
             match bucket.get(&name, range, &progress).await {
@@ -112,14 +117,14 @@ impl Store for Cloud {
         token: Option<String>,
         limit: usize,
         progress: Progress,
-    ) -> Answer<Page> {
+    ) -> ResponseFuture<Page> {
         let bucket = self.bucket.clone();
         self.run(Expected::Listing, progress, async move {
             bucket.list(&folder, token, limit).await
         })
     }
 
-    fn delete(&self, names: Vec<String>, progress: Progress) -> Answer<()> {
+    fn delete(&self, names: Vec<String>, progress: Progress) -> ResponseFuture<()> {
         let bucket = self.bucket.clone();
         self.run(Expected::Anything, progress.clone(), async move {
             bucket.delete(names, &progress).await

@@ -10,7 +10,7 @@ use super::*;
 use crate::store::progress::Attempt;
 use klamm_base::config::{BrokerConfig, Inputs, load};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(1);
 
 async fn store_on_loopback() -> (Cloud, TcpListener) {
@@ -57,7 +57,7 @@ async fn an_upload_shows_progress_before_its_response() {
     let began = attempt.last_moved();
     let mut body = vec![0; 1 << 20];
     let _running = store.put("a".into(), body.clone().into(), attempt.progress().clone());
-    let mut peer = timeout(PATIENCE, accept(&listener)).await.unwrap();
+    let mut peer = timeout(TIMEOUT, accept(&listener)).await.unwrap();
     peer.read_exact(&mut body).await.unwrap();
     assert!(attempt.last_moved() > began);
 }
@@ -67,7 +67,7 @@ async fn each_piece_of_a_download_is_progress() {
     let (store, listener) = store_on_loopback().await;
     let attempt = Attempt::begin(&Arc::default());
     let answer = store.get("a".into(), None, attempt.progress().clone());
-    let mut peer = timeout(PATIENCE, accept(&listener)).await.unwrap();
+    let mut peer = timeout(TIMEOUT, accept(&listener)).await.unwrap();
     for piece in [
         "HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n",
         "a",
@@ -81,7 +81,7 @@ async fn each_piece_of_a_download_is_progress() {
                 sleep(POLL).await;
             }
         };
-        timeout(PATIENCE, moved).await.unwrap();
+        timeout(TIMEOUT, moved).await.unwrap();
     }
     assert_eq!(answer.await.unwrap(), "abc");
 }

@@ -12,10 +12,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::repeats::{Failures, Patience, Troubles};
+use self::repeats::{Failures, RetryPolicy, Troubles};
 use super::progress::{Attempt, Done};
 use super::traffic::Traffic;
-use super::{Answer, Failure, Listed, Page, Progress, Store, StoreError};
+use super::{Failure, Listed, Page, Progress, ResponseFuture, Store, StoreError};
 use klamm_base::metrics::bucket::{StoreMetrics, StoreRequest};
 
 /// How often a running attempt is checked for silence.
@@ -30,7 +30,7 @@ pub struct Objects {
     metrics: Arc<StoreMetrics>,
     traffic: Arc<Mutex<Traffic>>,
     troubles: Arc<Mutex<Troubles>>,
-    patience: Patience,
+    policy: RetryPolicy,
 }
 
 /// A request that can take several attempts.
@@ -38,7 +38,7 @@ trait Request {
     type Output;
     const KIND: StoreRequest;
 
-    fn attempt(&self, store: &dyn Store, progress: Progress) -> Answer<Self::Output>;
+    fn attempt(&self, store: &dyn Store, progress: Progress) -> ResponseFuture<Self::Output>;
 
     /// Takes over the work of a failed attempt. Returns whether less is left to do.
     fn keep(&mut self, _: Done) -> bool {
@@ -58,7 +58,7 @@ impl Objects {
             metrics,
             traffic: Arc::default(),
             troubles: Arc::default(),
-            patience: Patience::USUAL,
+            policy: RetryPolicy::USUAL,
         }
     }
 
@@ -68,7 +68,7 @@ impl Objects {
     }
 
     pub(crate) async fn put(&self, name: String, bytes: Bytes) -> Result<(), StoreError> {
-        self.repeat(&mut Put { name, bytes }, self.patience).await
+        self.repeat(&mut Put { name, bytes }, self.policy).await
     }
 
     pub(crate) async fn get(
@@ -81,7 +81,7 @@ impl Objects {
             range,
             first_bytes: Vec::new(),
         };
-        let rest = self.repeat(&mut get, self.patience).await?;
+        let rest = self.repeat(&mut get, self.policy).await?;
         if get.first_bytes.is_empty() {
             return Ok(rest);
         }
@@ -99,24 +99,24 @@ impl Objects {
         folder: String,
         limit: usize,
     ) -> Result<Vec<Listed>, StoreError> {
-        self.list_pages(folder, limit, self.patience).await
+        self.list_pages(folder, limit, self.policy).await
     }
 
     /// For a folder with few objects, whose listing shows whether the store works. It gives up early.
     pub(crate) async fn list_few(&self, folder: &str) -> Result<Vec<Listed>, StoreError> {
-        self.list_pages(folder.to_owned(), usize::MAX, Patience::SHORT)
+        self.list_pages(folder.to_owned(), usize::MAX, RetryPolicy::SHORT)
             .await
     }
 
     pub(crate) async fn delete(&self, names: Vec<String>) -> Result<(), StoreError> {
-        self.repeat(&mut Delete { names }, self.patience).await
+        self.repeat(&mut Delete { names }, self.policy).await
     }
 
     async fn list_pages(
         &self,
         folder: String,
         limit: usize,
-        patience: Patience,
+        policy: RetryPolicy,
     ) -> Result<Vec<Listed>, StoreError> {
         let mut list = List {
             folder,
@@ -125,7 +125,7 @@ impl Objects {
         };
         let mut listed = Vec::new();
         while list.limit > 0 {
-            let page = self.repeat(&mut list, patience).await?;
+            let page = self.repeat(&mut list, policy).await?;
             listed.extend(page.objects.into_iter().take(list.limit));
             if page.next.is_none() {
                 break;
@@ -143,13 +143,13 @@ impl Objects {
     async fn repeat<R: Request>(
         &self,
         request: &mut R,
-        patience: Patience,
+        policy: RetryPolicy,
     ) -> Result<R::Output, StoreError> {
         let mut failures: Option<Failures<'_>> = None;
         loop {
             let attempt = Attempt::begin(&self.traffic);
             let answer = request.attempt(&*self.store, attempt.progress().clone());
-            let result = watch(answer, &attempt, patience.silence, failures.as_ref()).await;
+            let result = watch(answer, &attempt, policy.silence, failures.as_ref()).await;
             let bytes = result.as_ref().ok().map(|output| request.bytes(output));
             self.metrics.count(R::KIND, bytes);
             let why = match result {
@@ -165,7 +165,7 @@ impl Objects {
                 .get_or_insert_with(|| Failures::since(attempt.last_moved(), &self.troubles));
             drop(attempt);
             failures.add(why.clone());
-            let pause = patience.pause(failures.count, failures.since.elapsed());
+            let pause = policy.pause(failures.count, failures.since.elapsed());
             sleep(pause.ok_or(StoreError::Failed(why))?).await;
         }
     }
@@ -173,7 +173,7 @@ impl Objects {
 
 /// Waits for the answer until its attempt is dead.
 async fn watch<T>(
-    mut answer: Answer<T>,
+    mut answer: ResponseFuture<T>,
     attempt: &Attempt,
     silence: Duration,
     earlier: Option<&Failures<'_>>,
@@ -205,7 +205,7 @@ impl Request for Put {
     type Output = ();
     const KIND: StoreRequest = StoreRequest::Put;
 
-    fn attempt(&self, store: &dyn Store, progress: Progress) -> Answer<()> {
+    fn attempt(&self, store: &dyn Store, progress: Progress) -> ResponseFuture<()> {
         store.put(self.name.clone(), self.bytes.clone(), progress)
     }
 
@@ -226,7 +226,7 @@ impl Request for Get {
     type Output = Bytes;
     const KIND: StoreRequest = StoreRequest::Get;
 
-    fn attempt(&self, store: &dyn Store, progress: Progress) -> Answer<Bytes> {
+    fn attempt(&self, store: &dyn Store, progress: Progress) -> ResponseFuture<Bytes> {
         if self.range.as_ref().is_some_and(Range::is_empty) {
             return Box::pin(async { Ok(Bytes::new()) });
         }
@@ -264,7 +264,7 @@ impl Request for List {
     type Output = Page;
     const KIND: StoreRequest = StoreRequest::List;
 
-    fn attempt(&self, store: &dyn Store, progress: Progress) -> Answer<Page> {
+    fn attempt(&self, store: &dyn Store, progress: Progress) -> ResponseFuture<Page> {
         store.list(
             self.folder.clone(),
             self.token.clone(),
@@ -283,7 +283,7 @@ impl Request for Delete {
     type Output = ();
     const KIND: StoreRequest = StoreRequest::Delete;
 
-    fn attempt(&self, store: &dyn Store, progress: Progress) -> Answer<()> {
+    fn attempt(&self, store: &dyn Store, progress: Progress) -> ResponseFuture<()> {
         store.delete(self.names.clone(), progress)
     }
 

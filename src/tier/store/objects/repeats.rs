@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 /// How long a request waits for a store that does not work.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
+pub(super) struct RetryPolicy {
     /// An attempt ends after this time without a byte, unless a slow line explains it.
     pub silence: Duration,
     /// A request is repeated until it has failed for this time without progress.
@@ -17,7 +17,7 @@ pub(super) struct Patience {
     pub least_attempts: u32,
 }
 
-impl Patience {
+impl RetryPolicy {
     pub const USUAL: Self = Self {
         silence: Duration::from_secs(30),
         failing: Duration::from_secs(60),

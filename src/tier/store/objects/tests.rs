@@ -33,7 +33,7 @@ impl Scripted {
         attempt: String,
         output: T,
         report: impl FnOnce(usize),
-    ) -> Answer<T> {
+    ) -> ResponseFuture<T> {
         self.attempts.lock().push(attempt);
         match self.steps.lock().pop_front().flatten() {
             None => Box::pin(async { Ok(output) }),
@@ -50,11 +50,16 @@ impl Scripted {
 }
 
 impl Store for Scripted {
-    fn put(&self, name: String, _: Bytes, _: Progress) -> Answer<()> {
+    fn put(&self, name: String, _: Bytes, _: Progress) -> ResponseFuture<()> {
         self.answer(name, (), drop)
     }
 
-    fn get(&self, _: String, range: Option<Range<u64>>, progress: Progress) -> Answer<Bytes> {
+    fn get(
+        &self,
+        _: String,
+        range: Option<Range<u64>>,
+        progress: Progress,
+    ) -> ResponseFuture<Bytes> {
         let asked = range.clone().unwrap_or(0..u64::MAX);
         let bytes = &OBJECT[asked.start as usize..OBJECT.len().min(asked.end as usize)];
         self.answer(format!("{range:?}"), bytes.into(), |done| {
@@ -63,7 +68,13 @@ impl Store for Scripted {
         })
     }
 
-    fn list(&self, _: String, token: Option<String>, _: usize, _: Progress) -> Answer<Page> {
+    fn list(
+        &self,
+        _: String,
+        token: Option<String>,
+        _: usize,
+        _: Progress,
+    ) -> ResponseFuture<Page> {
         let first = token.map_or(0, |it| it.parse().unwrap());
         let end = LISTED.min(first + PAGE);
         let objects = (first..end).map(|it| Listed {
@@ -77,7 +88,7 @@ impl Store for Scripted {
         self.answer(first.to_string(), page, drop)
     }
 
-    fn delete(&self, names: Vec<String>, progress: Progress) -> Answer<()> {
+    fn delete(&self, names: Vec<String>, progress: Progress) -> ResponseFuture<()> {
         self.answer(names.concat(), (), |done| {
             names[..done].iter().for_each(|it| progress.deleted(it));
         })
@@ -91,7 +102,7 @@ fn scripted<S: Into<Option<Step>>>(steps: impl IntoIterator<Item = S>) -> (Objec
         attempts: Mutex::default(),
     });
     let mut objects = Objects::new(store.clone(), Arc::default());
-    objects.patience = Patience {
+    objects.policy = RetryPolicy {
         silence: Duration::from_millis(1),
         failing: Duration::ZERO,
         least_attempts: 2,
@@ -174,7 +185,7 @@ async fn a_directory_lists_no_more_than_the_limit() {
 #[tokio::test]
 async fn the_cause_of_a_repeat_is_known_while_its_request_runs() {
     let (mut objects, _) = scripted([busy(0), Step::Hangs(0)]);
-    objects.patience = Patience::USUAL;
+    objects.policy = RetryPolicy::USUAL;
     let mut put = Box::pin(objects.put("a".into(), Bytes::new()));
     assert!(futures_util::poll!(&mut put).is_pending());
     assert_eq!(objects.trouble().unwrap().0, "busy");
@@ -183,10 +194,10 @@ async fn the_cause_of_a_repeat_is_known_while_its_request_runs() {
 }
 
 /// For how long requests are repeated if each attempt fails after `attempt`.
-fn repeated_for(patience: Patience, attempt: Duration) -> u64 {
+fn repeated_for(policy: RetryPolicy, attempt: Duration) -> u64 {
     let mut failing_for = attempt;
     for failures in 1.. {
-        let Some(pause) = patience.pause(failures, failing_for) else {
+        let Some(pause) = policy.pause(failures, failing_for) else {
             break;
         };
         assert!(pause <= Duration::from_secs(1));
@@ -197,7 +208,7 @@ fn repeated_for(patience: Patience, attempt: Duration) -> u64 {
 
 #[test]
 fn requests_outlast_half_a_minute_but_the_check_of_the_owner_gives_up_early() {
-    let (usual, short) = (Patience::USUAL, Patience::SHORT);
+    let (usual, short) = (RetryPolicy::USUAL, RetryPolicy::SHORT);
     for attempt in [Duration::ZERO, usual.silence] {
         assert!((45..=150).contains(&repeated_for(usual, attempt)));
     }

@@ -20,9 +20,9 @@ use klamm_base::ErrorCode;
 use klamm_base::config::mirror::{Mirror, MirrorState};
 use klamm_base::ids::{NO_TIMESTAMP, TopicId};
 use klamm_base::metadata::MetadataImage;
+use klamm_protocol::fast_path::produce::ProduceResponse;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::validate::Refusal;
-use klamm_protocol::usual::produce::ProduceResponse;
 use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
 use klamm_replica::partition::{
     Acks, MirrorOffsets, Partition, PartitionAppend, check_producer_id,
@@ -89,7 +89,7 @@ impl Produce {
 }
 
 /// How long a request with this timeout may take.
-pub(super) fn patience(timeout: Duration, acks: Acks) -> Duration {
+pub(super) fn forwarding_timeout(timeout: Duration, acks: Acks) -> Duration {
     if acks == Acks::None {
         LONGEST_WAIT
     } else {
@@ -117,7 +117,7 @@ pub(super) fn respond(
     produce: Produce,
     mut response: ProduceResponse,
 ) -> Reply<ProduceResponse> {
-    let timeout = patience(produce.timeout, produce.acks);
+    let timeout = forwarding_timeout(produce.timeout, produce.acks);
     let deadline = Instant::now() + timeout;
     let (session, version) = (cx.session.clone(), cx.version());
     let stored = queue(&session, &produce, deadline - timeout / 2);

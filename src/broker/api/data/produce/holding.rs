@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::timeout_at;
 
-use super::forwarding::patience;
+use super::forwarding::forwarding_timeout;
 use super::{hosted_topic, write_in_turn};
 use crate::api::data::verification::Proofs;
 use crate::api::reply::Reply;
@@ -17,7 +17,7 @@ use crate::api::session::Context;
 use klamm_base::config::mirror::MirrorState;
 use klamm_base::metadata::access::AclOperation::Write;
 use klamm_base::metadata::access::AclResourceType::Topic;
-use klamm_protocol::usual::produce::{ProduceRequest, ProduceResponse};
+use klamm_protocol::fast_path::produce::{ProduceRequest, ProduceResponse};
 use klamm_replica::partition::Acks;
 
 /// With `acks=0`. Until then, the node does not notice a producer that has gone.
@@ -63,7 +63,7 @@ pub(super) fn write_later(
             header: &header,
         };
         let began = Instant::now();
-        let timeout = patience(
+        let timeout = forwarding_timeout(
             Duration::from_millis(request.timeout_ms.max(0) as u64),
             acks,
         );

@@ -46,16 +46,16 @@ use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::access::AclOperation::Write;
 use klamm_base::metadata::access::AclResourceType::{Topic, TransactionalId};
 use klamm_base::tasks::workers::are_many_waiting;
-use klamm_protocol::record::batch::BatchHeader;
-use klamm_protocol::record::batches::batches;
-use klamm_protocol::record::validate::{self, Refusal, Validated};
-use klamm_protocol::usual::produce::{
+use klamm_protocol::fast_path::produce::{
     PartitionProduceData, PartitionProduceResponse, ProduceRequest, ProduceResponse,
     TopicProduceData, TopicProduceResponse,
 };
+use klamm_protocol::record::batch::BatchHeader;
+use klamm_protocol::record::batches::batches;
+use klamm_protocol::record::validate::{self, Refusal, Validated};
 use klamm_replica::acknowledgement::{AcknowledgementWait, Unacknowledged};
 use klamm_replica::disk_queues::DiskWork;
-use klamm_replica::hand_over::Urgency;
+use klamm_replica::leadership_transfer::Urgency;
 use klamm_replica::manager::HostedTopic;
 use klamm_replica::partition::{Acks, Partition, PartitionAppend};
 use klamm_storage::AppendsTogether;
@@ -381,7 +381,7 @@ impl Produce {
         let appended = match partition.append_records_to_leader(batch, guard, self.acks, self.now) {
             Err(refusal)
                 if refusal.code == ErrorCode::NotLeaderOrFollower
-                    && partition.is_handing_over() =>
+                    && partition.is_transferring_leadership() =>
             {
                 return Err(Failure::Held);
             }

@@ -7,9 +7,9 @@ use crate::links::ForwardedBatch;
 use klamm_base::ErrorCode;
 use klamm_base::metadata::access::AclOperation::Write;
 use klamm_base::metadata::access::AclResourceType::Topic;
+use klamm_protocol::fast_path::produce::ProduceRequest;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::validate::Refusal;
-use klamm_protocol::usual::produce::ProduceRequest;
 use klamm_replica::partition::Acks;
 
 impl Produce {

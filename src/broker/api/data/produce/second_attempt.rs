@@ -15,9 +15,9 @@ use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::ErrorCode;
 use klamm_base::time::Mono;
+use klamm_protocol::fast_path::produce::{PartitionProduceData, ProduceResponse};
 use klamm_protocol::record::validate::Refusal;
-use klamm_protocol::usual::produce::{PartitionProduceData, ProduceResponse};
-use klamm_replica::hand_over::LONGEST_HOLD;
+use klamm_replica::leadership_transfer::LONGEST_HOLD;
 use klamm_replica::manager::HostedTopic;
 use klamm_replica::partition::Partition;
 

@@ -32,7 +32,7 @@ use klamm_base::time::Mono;
 use klamm_base::urls::{Url, web_url};
 
 /// Longest time for a step.
-pub const PATIENCE: Duration = Duration::from_secs(15);
+pub const TIMEOUT: Duration = Duration::from_secs(15);
 /// Callers have no login, so they must not be able to flood the provider through a node.
 const STEPS_AT_ONCE: usize = 16;
 const DISCOVERY_LIFETIME: Duration = Duration::from_secs(300);
@@ -91,10 +91,10 @@ impl SignOn {
             Unavailable(format!(
                 "the provider {} did not answer within {} s",
                 config.issuer,
-                PATIENCE.as_secs()
+                TIMEOUT.as_secs()
             ))
         };
-        timeout(PATIENCE, running).await.map_err(late)?
+        timeout(TIMEOUT, running).await.map_err(late)?
     }
 
     async fn provider(
@@ -220,7 +220,7 @@ impl Flow<'_> {
         }
         let probe = endpoint_of(&format!("{url}&prompt=none"))?;
         // The browser may reach an endpoint that this node does not.
-        let answer = timeout(PATIENCE / 5, self.provider.origin.get(&probe)).await;
+        let answer = timeout(TIMEOUT / 5, self.provider.origin.get(&probe)).await;
         if matches!(answer, Ok(Ok(response)) if response.status() == StatusCode::BAD_REQUEST) {
             return Err(Unavailable(format!(
                 "the provider does not know the client {:?} with the redirect address {}; register it there, or correct {CLIENT_ID} and {REDIRECT_URL}",
