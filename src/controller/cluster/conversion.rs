@@ -1,5 +1,5 @@
 //! Converts the metadata of releases 0.1 to 0.5 to the lowest level of `klamm.version` that this release runs
-//! (decision 77).
+//! (decision 78).
 //!
 //! Invariant: the conversion is the first decision of a controller, so no other one sees a lower level. It does not
 //! wait for any broker, because the nodes of those releases cannot connect to this one.

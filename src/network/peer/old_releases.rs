@@ -1,4 +1,4 @@
-//! Recognizes the nodes of releases 0.1 to 0.5, which cannot be in one cluster with this release (decision 77).
+//! Recognizes the nodes of releases 0.1 to 0.5, which cannot be in one cluster with this release (decision 78).
 //!
 //! Invariant: no connection between nodes is proven in either direction. Otherwise a node of this release could win
 //! an election, and convert the metadata to a level that its running peers cannot read.
