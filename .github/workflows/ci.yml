@@ -23,6 +23,9 @@ jobs:
       options: --privileged --init --shm-size 8g
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The test of an upgrade builds the previous release.
+          fetch-depth: 0
       - uses: actions/setup-go@v5
         with:
           go-version-file: tests/clients/go/go.mod

@@ -1,7 +1,11 @@
 //! Data directories of commit 3c3aa91 open with everything in them. `3c3aa91/make` wrote the
 //! fixtures with that commit's binary, and describes them.
 
-use super::{klamm, login, prints_the_same, reads, unpack};
+use super::{
+    elect_unclean_as_advised, klamm, lines, login, prints_the_same, reads, start, unpack,
+    wait_for_running_replicas, wait_for_upgrade,
+};
+use crate::cli::terminal::Terminal;
 use crate::support::cluster::Cluster;
 use crate::support::process::Launch;
 
@@ -29,6 +33,55 @@ fn cluster_keeps_its_groups_and_hides_aborted_records_despite_a_wrong_index() {
     let consume = "consume payments --from-beginning -e --isolation-level read-committed";
     let read = reads(&cluster.nodes[2], consume);
     assert!(read == "committed\n", "{} records", read.lines().count());
+}
+
+#[test]
+fn stopped_cluster_continues_without_the_node_that_stopped_last() {
+    let dir = unpack("3c3aa91/cluster.tar.gz");
+    let cluster = start(&dir, &[("2", &[]), ("3", &[])]);
+    wait_for_upgrade(&cluster);
+    wait_for_running_replicas(&cluster, "payments");
+    let at = Terminal::of(cluster.bootstrap());
+    at.ok_with("later\n", "produce payments --acks all");
+    let read = at.ok("consume payments --from-beginning -e --isolation-level read-committed");
+    assert!(
+        read == "committed\nlater\n",
+        "{} records",
+        read.lines().count()
+    );
+}
+
+fn assert_has_the_orders(cluster: &Cluster) {
+    for topic in ["orders", "__consumer_offsets"] {
+        wait_for_running_replicas(cluster, topic);
+    }
+    prints_the_same(&cluster.nodes[0], "3c3aa91", "killed", "");
+    let at = Terminal::of(cluster.bootstrap());
+    for partition in [0, 1] {
+        at.ok_with("20\n", &format!("produce orders -p {partition} --acks all"));
+        let read = at.ok(&format!(
+            "consume orders -p {partition} --from-beginning -e"
+        ));
+        assert_eq!(read, lines(0..21, 0));
+    }
+}
+
+#[test]
+fn killed_cluster_elects_its_leaders_when_all_nodes_are_back() {
+    let dir = unpack("3c3aa91/killed.tar.gz");
+    let cluster = start(&dir, &[("1", &[]), ("2", &[]), ("3", &[])]);
+    wait_for_upgrade(&cluster);
+    assert_has_the_orders(&cluster);
+}
+
+/// The logs of release 0.2 cannot prove that they are complete, so the missing node may have better ones.
+#[test]
+fn killed_cluster_without_one_node_continues_after_an_unclean_election() {
+    let dir = unpack("3c3aa91/killed.tar.gz");
+    let cluster = start(&dir, &[("1", &[]), ("2", &[])]);
+    wait_for_upgrade(&cluster);
+    elect_unclean_as_advised(&cluster);
+    assert_has_the_orders(&cluster);
 }
 
 #[test]

@@ -112,20 +112,7 @@ fn default_of_a_stopped_node_still_applies() {
 }
 
 #[test]
-fn order_and_delays_are_refused_while_an_old_node_could_lead() {
-    let dir = unpack("3a4fe06/cluster.tar.gz");
-    let cluster = start(&dir, &[("2", &[]), ("3", &[])]);
-    for line in [
-        "config alter --group workers --config share.delivery.order=key",
-        "topic alter default --config delivery.delay.max.ms=1h",
-        "topic create new --replication-factor 1 --config delivery.delay.max.ms=1h",
-    ] {
-        Terminal::of(cluster.bootstrap()).fails(1, line, &["Upgrade all nodes first"]);
-    }
-}
-
-#[test]
-fn followers_fetch_until_the_last_node_is_upgraded_and_then_use_streams() {
+fn cluster_is_converted_before_its_last_node_returns() {
     let dir = unpack("3a4fe06/cluster.tar.gz");
     let mut cluster = start(&dir, &[("2", &[]), ("3", &[])]);
     let at = Terminal::of(cluster.bootstrap());
@@ -133,10 +120,9 @@ fn followers_fetch_until_the_last_node_is_upgraded_and_then_use_streams() {
         at.ok_with(&lines(numbers, 0), "produce default --acks all");
         at.ok_with("durable\n", "produce flushed --acks all");
     };
+    wait_for_upgrade(&cluster);
     commits(20..40);
-    let features = printed(&cluster.nodes[0], "cluster features");
-    let mut features = features.as_array().unwrap().iter();
-    assert!(features.any(|row| row["feature"] == "klamm.version" && row["finalized"] == 1));
+    at.ok("topic alter default --config delivery.delay.max.ms=1h");
 
     let last = Launch::with(&["log.retention.ms=-1"]).on_own_port();
     let last = last.data(dir.path().join("1"));

@@ -2,11 +2,14 @@
 //! wrote the fixtures with that commit's binary, and describes them.
 
 use super::format_4::{assert_committed, bucket_url, restore, start_with_bucket};
-use super::{json, lines, prints_the_same, start, unpack, wait_for_upgrade};
+use super::{
+    elect_unclean_as_advised, json, lines, prints_the_same, start, unpack,
+    wait_for_running_replicas, wait_for_upgrade,
+};
 use crate::cli::terminal::Terminal;
 use crate::support::cluster::Cluster;
 
-fn assert_has_topic_and_group(cluster: &Cluster, topic: &str) {
+pub(super) fn assert_has_topic_and_group(cluster: &Cluster, topic: &str) {
     assert_committed(cluster, topic, &lines(0..20, 0));
     let at = Terminal::of(cluster.bootstrap());
     assert_eq!(
@@ -61,7 +64,7 @@ fn share_group_keeps_its_order_and_its_schedule() {
 }
 
 #[test]
-fn cluster_upgrades_its_level_and_hands_a_lead_over() {
+fn cluster_is_converted_and_transfers_a_leadership() {
     let dir = unpack("90ec702/cluster.tar.gz");
     let mut cluster = start(&dir, &[("1", &[]), ("2", &[]), ("3", &[])]);
     wait_for_upgrade(&cluster);
@@ -69,4 +72,17 @@ fn cluster_upgrades_its_level_and_hands_a_lead_over() {
     prints_the_same(&cluster.nodes[0], "90ec702", "cluster", "");
     cluster.nodes[1].stop();
     assert_has_topic_and_group(&cluster, "orders");
+}
+
+/// Nodes 2 and 3 were killed, and a copy of their files cannot prove that it is complete.
+#[test]
+fn cluster_is_converted_without_the_node_that_never_returns() {
+    let dir = unpack("90ec702/cluster.tar.gz");
+    let cluster = start(&dir, &[("2", &[]), ("3", &[])]);
+    wait_for_upgrade(&cluster);
+    elect_unclean_as_advised(&cluster);
+    wait_for_running_replicas(&cluster, "orders");
+    assert_has_topic_and_group(&cluster, "orders");
+    Terminal::of(cluster.bootstrap()).ok_with("20\n", "produce orders --acks all");
+    assert_committed(&cluster, "orders", &lines(0..21, 0));
 }

@@ -1,5 +1,5 @@
-//! The commands, options, JSON fields, configuration keys, metrics, API versions and HTTP routes of
-//! all released commits still exist. The script `interface` collects them in `interface.json`.
+//! The commands, options, JSON fields, configuration keys, metrics, API versions and HTTP routes in the
+//! manual of the previous release still exist. The script `interface` collects them in `interface.json`.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};

@@ -1,12 +1,14 @@
 //! Compatibility with the released commits. Their data directories open without loss: this file
-//! covers 09f4566, whose binary wrote the fixtures through `make`, and [`format_2`] to [`format_5`]
+//! covers 09f4566, whose binary wrote the fixtures through `make`, and [`format_2`] to [`format_6`]
 //! cover the later ones. [`interface`] covers what programs rely on.
 
 mod format_2;
 mod format_3;
 mod format_4;
 mod format_5;
+mod format_6;
 mod interface;
+mod old_nodes;
 
 use crate::support;
 
@@ -91,10 +93,27 @@ fn lines(numbers: std::ops::Range<usize>, width: usize) -> String {
     numbers.map(|n| format!("{n:0width$}\n")).collect()
 }
 
+fn elect_unclean_as_advised(cluster: &Cluster) {
+    let at = crate::cli::terminal::Terminal::of(cluster.bootstrap());
+    cluster.wait_for("the advice of the status", || {
+        let status = at.run("cluster status").stdout;
+        status.contains("cluster elect --unclean").then_some(())
+    });
+    at.ok("cluster elect --unclean --yes");
+}
+
+/// Waits until the replicas on all running nodes are in sync. The topic may have further ones.
+fn wait_for_running_replicas(cluster: &Cluster, topic: &str) {
+    cluster.wait_for(&format!("the running replicas of {topic}"), || {
+        let partitions = cluster.partitions(topic)?;
+        let mut in_sync = partitions.iter().map(|it| it.isr_nodes.len());
+        in_sync.all(|it| it == cluster.nodes.len()).then_some(())
+    });
+}
+
 /// Waits until every node has applied the highest level of `klamm.version`.
 fn wait_for_upgrade(cluster: &Cluster) {
     let highest = klamm_base::metadata::features::supported("klamm.version").max;
-    assert!(highest >= 2);
     for node in &cluster.nodes {
         cluster.wait_for("the highest level", || {
             let features = printed(node, "cluster features");
