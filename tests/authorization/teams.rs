@@ -256,7 +256,7 @@ fn user_named_like_a_group_stays_a_user() {
     at.fails(
         1,
         &format!("acl remove Group:ops write t {ADMIN}"),
-        &["write User:Group:ops"],
+        &["no such rule of Group:ops"],
     );
     at.ok(&format!("acl remove User:Group:ops write t {ADMIN}"));
 }

@@ -51,7 +51,7 @@ metrics! {
     /// per partition. The idle partitions of a fetch session count as long as it exists.
     pub WAITING = gauge "kafka_server_delayedoperationpurgatory_purgatorysize" ["delayedOperation"];
 
-    /// Fetch sessions of consumers and followers.
+    /// Fetch sessions of consumers, and replication streams to followers.
     pub FETCH_SESSIONS = gauge "kafka_server_fetchsessioncache_numincrementalfetchsessions" [];
 
     /// Partitions in fetch sessions.

@@ -246,7 +246,7 @@ impl Broker {
         let wakeup = wakeups.entry(key.group.clone()).or_insert_with(|| {
             let wakeup = Arc::new(WakeupHandle::default());
             let task = worker_wakeup::run(self.clone(), key.group.clone(), wakeup.clone());
-            spawn_vital("share-lookout", task);
+            spawn_vital("share-worker-wakeup", task);
             wakeup
         });
         let partition = Arc::new(SharePartition::new(

@@ -60,6 +60,7 @@ struct Ask {
     min_isr: i32,
     elr: bool,
     unclean: Option<i32>,
+    is_flushed: bool,
 }
 
 const ASK: Ask = Ask {
@@ -69,6 +70,7 @@ const ASK: Ask = Ask {
     min_isr: 1,
     elr: true,
     unclean: None,
+    is_flushed: false,
 };
 
 /// Returns `leader@epoch isr elr/last-known`, with `!` if recovering and with the replicas if they
@@ -91,6 +93,9 @@ fn change(before: Before, ask: Ask) -> String {
     .unclean_shutdown(ask.unclean);
     if let Some(isr) = ask.isr {
         builder = builder.isr(Replicas::from_slice(isr));
+    }
+    if ask.is_flushed {
+        builder = builder.flushed();
     }
     let Some(change) = builder.build() else {
         return "nothing".into();
@@ -358,7 +363,7 @@ fn replicas_that_leave_an_isr_below_the_minimum_join_the_elr() {
                 alive: &[],
                 ..two
             },
-            "-1@101 [] [1, 2, 3]/[1]",
+            "-1@101 [] [1, 2, 3]/[]",
         ),
         (
             Before { ..isr_of_1 },
@@ -376,7 +381,7 @@ fn replicas_that_leave_an_isr_below_the_minimum_join_the_elr() {
                 unclean: Some(2),
                 ..two
             },
-            "1@100 [1] [3]/[]",
+            "1@100 [1] [3]/[2]",
         ),
         (
             Before { ..isr_of_1 },
@@ -384,7 +389,7 @@ fn replicas_that_leave_an_isr_below_the_minimum_join_the_elr() {
                 unclean: Some(2),
                 ..two
             },
-            "1@100 [1] [3]/[]",
+            "1@100 [1] [3]/[2]",
         ),
     ] {
         assert_eq!(change(before, ask), expected);
@@ -544,7 +549,10 @@ fn reassignment_completes_when_the_new_replicas_are_in_sync() {
                 replicas: &[2, 1, 3],
                 ..moving
             },
-            ASK,
+            Ask {
+                is_flushed: true,
+                ..ASK
+            },
             "1@101 [1, 3] []/[] on [1, 3]",
         ),
     ] {

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use klamm_base::time::Mono;
 
-/// A permit permits the bytes of this time, but at most [`PERMIT_BYTES`].
+/// A permit is for the bytes of this time, but at most [`PERMIT_BYTES`].
 const PERMIT_TIME: Duration = Duration::from_millis(50);
 const PERMIT_BYTES: f64 = (1 << 20) as f64;
 /// Unused rate is kept for this long, to make up for late timers and round trips.

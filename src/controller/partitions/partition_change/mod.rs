@@ -1,6 +1,6 @@
 //! Computes every change of a partition's replicas, ISR, ELR and leader (`PartitionChangeBuilder`).
 //!
-//! Order of the steps: the leader's leadership transfer, complete the reassignment, ELR, election, successors, leader epoch if replicas were
+//! Order of the steps: the transfer that the leader requests, complete the reassignment, ELR, election, successors, leader epoch if replicas were
 //! removed, ELR fields, ISR, last known ELR, assignment.
 //!
 //! Invariants, which [`PartitionChangeBuilder::assert_invariants`] checks on every change:

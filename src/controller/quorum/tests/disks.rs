@@ -16,8 +16,7 @@ async fn impatient_cluster() -> Cluster {
         disk_timeout: Some(TIMEOUT),
         ..Cluster::default()
     };
-    let cluster = cluster.with(3).await;
-    cluster
+    cluster.with(3).await
 }
 
 /// Syncs below a directory do not return until this is dropped.
