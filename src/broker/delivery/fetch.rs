@@ -1,7 +1,7 @@
 //! Acquires records for a member, and waits if there are none.
 //!
 //! A waiting fetch registers before its last attempt, so that it misses nothing. It ends early if records wait for
-//! its member on another node (see [`super::wakeup`]).
+//! its member on another node (see [`super::worker_wakeup`]).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -11,7 +11,7 @@ use super::Peers;
 pub const OLD_RELEASE: &str = "a node of release 0.5 or earlier cannot be in one cluster with a later release. Stop all nodes, and start them with the new binary";
 
 /// Whether a caller is such a node, by the version that it has sent in ApiVersions. A called node is recognized by its
-/// [feature levels](crate::connection::ServerVersions::is_klamm).
+/// [feature levels](crate::connection::versions::ServerVersions::is_klamm).
 pub fn is_old_release(software_version: &str) -> bool {
     // Releases 0.2 and 0.3 call themselves 0.1.0.
     matches!(software_version, "0.1.0" | "0.4.0" | "0.5.0")
