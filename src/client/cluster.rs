@@ -415,9 +415,13 @@ impl Client {
             let request = MetadataRequest::default()
                 .with_topics(wanted)
                 .with_allow_auto_topic_creation(auto_create || version < 4);
-            let mut metadata =
-                ClusterMetadata::new(connection.send_version(&request, version).await?);
+            let response = connection.send_version(&request, version).await;
             let mut state = self.state.lock();
+            if response.is_err() {
+                // A broker that is still starting closes the connection, so the retry asks another one.
+                state.silent.insert(connection.address().clone());
+            }
+            let mut metadata = ClusterMetadata::new(response?);
             let now = Instant::now();
             for topic in metadata.topics.values_mut() {
                 state.created.correct(topic, now);

@@ -96,7 +96,13 @@ fn report(broker: &Broker, missing: &[Missing]) -> String {
             problem: format!(
                 "Node {id} waits for a majority of the voters of the metadata quorum.{unreached}"
             ),
-            advice: "Start the other nodes. If they are lost for good, 'klamm cluster recover' continues without them.".into(),
+            advice: if broker.peers.has_met_old_release() {
+                format!(
+                    "To put off the upgrade, start node {id} with its previous binary. That works until a majority of the voters has run the new one."
+                )
+            } else {
+                "Start the other nodes. If they are lost for good, 'klamm cluster recover' continues without them.".into()
+            },
         },
     };
     let awaited = format!("{} {}", concern.problem, concern.advice);

@@ -10,6 +10,7 @@ use kafka_protocol::protocol::Encodable;
 use uuid::Uuid;
 
 use super::unpack;
+use crate::cli::terminal::Terminal;
 use crate::support::node::{Client, TestNode};
 use crate::support::process::Launch;
 use klamm_base::ErrorCode;
@@ -136,4 +137,10 @@ fn upgraded_node_reports_the_member_that_is_still_old() {
     let launch = Launch::default().on_own_port().data(data);
     let node = launch.joining(old_node(cluster_id)).begin();
     node.wait_until_it_says("Node 2 runs klamm 0.5 or earlier");
+    node.wait_until_it_says("start node 1 with its previous binary");
+
+    // The node closes the connections of clients, so a command asks the next bootstrap server.
+    let next = TestNode::start(&[]);
+    let servers = format!("{},{}", node.bootstrap(), next.address());
+    Terminal::of(servers).ok("topic list");
 }

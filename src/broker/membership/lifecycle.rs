@@ -161,7 +161,7 @@ fn roles(broker: &Broker) -> Roles {
 fn why_rejected(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::UnsupportedVersion => {
-            "this release does not support the feature levels of the cluster, which `klamm cluster features` shows. If klamm.version is below 4, a node of release 0.5 or earlier is still registered: start this node with its previous binary, and upgrade or remove that node first"
+            "this release does not support the feature levels of the cluster, which `klamm cluster features` shows. If klamm.version is below 4, a node of release 0.5 or earlier is still registered. Start this node with release 0.6, and upgrade or remove that node first. Or stop all nodes, and start them with the new binary"
         }
         ErrorCode::InvalidReplicaAssignment => {
             "this node has process.roles=controller, but still has replicas. Start it without that key, and move its replicas to other nodes first"
