@@ -32,7 +32,7 @@ impl Client {
     /// Sends a request, and returns the state after it.
     ///
     /// # Errors
-    /// UNSUPPORTED_VERSION from Kafka, and from a cluster with nodes of an older release.
+    /// UNSUPPORTED_VERSION from Kafka.
     pub async fn balance(&self, request: &BalanceRequest) -> Result<BalanceResponse, ClientError> {
         self.retrying(|| self.try_balance(request)).await
     }

@@ -143,7 +143,7 @@ impl State {
         if !queue::follows(stored_queue, new_queue) {
             return Err(ErrorCode::FencedStateEpoch);
         }
-        // A leader of an older version sends no epoch, and the stored one would become outdated.
+        // A request in Kafka's form has no epoch, and the stored one would become outdated.
         let log_epoch = asked.log_epoch.max(asked.log_epoch.and(current.log_epoch));
         // A late copy of the write that has truncated the state must not do so again.
         let lost_from = asked.lost_from.filter(|_| log_epoch > current.log_epoch);
