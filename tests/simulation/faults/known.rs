@@ -39,7 +39,7 @@ pub fn seed_of(bug: Bug) -> u64 {
     match bug {
         Bug::LateMarker | Bug::LostFlushWakeUp | Bug::SharedProducerIds => 1,
         Bug::DeletionsBeforeOffsets => 2,
-        Bug::IncompleteProducerState => 7,
+        Bug::IncompleteProducerState => 11,
         Bug::KeyFreedEarly | Bug::MissingLogIsComplete => 13,
         _ => 0,
     }

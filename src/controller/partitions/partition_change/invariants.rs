@@ -2,11 +2,17 @@
 
 use super::{LeaderState, PartitionChangeBuilder};
 use klamm_base::deliberate_bug::{Bug, has_bug};
+use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{PartitionChange, PartitionRegistration};
 
 impl PartitionChangeBuilder<'_> {
     /// `leader_ran` is [`Self::leader_runs`] before the election.
-    pub(super) fn assert_invariants(&self, change: &PartitionChange, leader_ran: bool) {
+    pub(super) fn assert_invariants(
+        &self,
+        change: &PartitionChange,
+        requested_isr: &[BrokerId],
+        leader_ran: bool,
+    ) {
         if !cfg!(debug_assertions) {
             return;
         }
@@ -41,19 +47,20 @@ impl PartitionChangeBuilder<'_> {
         if after.has_leader() {
             check((self.acceptable)(after.leader), "the new leader is active");
             check(
-                self.is_proven(after) || (after.recovering && after.isr[..] == [after.leader]),
+                self.is_proven(after, requested_isr)
+                    || (after.recovering && after.isr[..] == [after.leader]),
                 "a leader that may lack committed records is recovering, and alone in the ISR",
             );
         }
     }
 
     /// Whether the new leader has every committed record.
-    fn is_proven(&self, after: &PartitionRegistration) -> bool {
+    fn is_proven(&self, after: &PartitionRegistration, requested_isr: &[BrokerId]) -> bool {
         let before = self.partition;
         let was_eligible =
             before.isr.contains(&after.leader) || before.elr().contains(&after.leader);
         // The previous leader may add its successor to the ISR in the same request.
-        let has_joined = self.caught_up == Some(after.leader);
+        let has_joined = requested_isr.contains(&after.leader);
         let has_best_log = self
             .compared
             .is_some_and(|it| it.leader == after.leader && !it.unclean);

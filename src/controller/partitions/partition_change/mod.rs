@@ -206,6 +206,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             partition: self.index,
             ..Default::default()
         };
+        let requested_isr = self.isr.clone();
         self.complete_reassignment();
         let leader_ran = self.leader_runs();
         let planned = self.plan_leader();
@@ -243,7 +244,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         if change.recovering.is_none() && self.recovering != self.partition.recovering {
             change.recovering = Some(self.recovering);
         }
-        self.assert_invariants(&change, leader_ran);
+        self.assert_invariants(&change, &requested_isr, leader_ran);
         (!change.is_empty()).then_some(change)
     }
 
