@@ -77,8 +77,8 @@ spec:
         - name: restore
           {{- include "klamm.container" . | nindent 10 }}
           args:
-            - cluster
-            - recover
+            - backup
+            - restore
             - {{ printf "--from-bucket=%s" (get .Values.config "remote.log.storage.url") | quote }}
             - --data=$(KLAMM_LOG_DIRS)
             # This container runs at each start of the pod.
