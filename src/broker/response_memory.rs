@@ -91,7 +91,9 @@ impl ResponseMemory {
             return Some(Held::default());
         }
         let before = self.used.fetch_add(bytes, Relaxed);
-        Some(Held(Some((self.used.clone(), bytes)))).filter(|_| before < if_below)
+        // If there is no room, dropping it gives the bytes back.
+        let held = Held(Some((self.used.clone(), bytes)));
+        (before < if_below).then_some(held)
     }
 }
 

@@ -8,7 +8,7 @@
 use jiff::civil::{Date, DateTime};
 use jiff::fmt::rfc2822;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 use klamm_base::ids::TimestampMs;
 use klamm_base::units;
@@ -69,7 +69,7 @@ pub fn read(text: &str, now: TimestampMs) -> Result<Moment, String> {
     let joined = text.replace(" +", "+").replace(" -", "-");
     let with_zone = joined
         .parse::<Timestamp>()
-        .or_else(|_| text.parse::<Zoned>().map(|zoned| zoned.timestamp()))
+        .or_else(|_| text.parse::<ZonedDateTime>().map(|zoned| zoned.timestamp()))
         .or_else(|_| rfc2822::parse(text).map(|zoned| zoned.timestamp()))
         .or_else(|error| {
             let (civil, zone) = text.rsplit_once(' ').ok_or(error)?;

@@ -128,7 +128,7 @@ pub(super) async fn return_to(broker: Arc<Broker>, places: Vec<Address>, stop: C
     let returning = async {
         while leaders.wait_for(Option::is_none).await.is_ok() {
             let searching = async {
-                for attempts in 0.. {
+                for attempts in 0..=u32::MAX {
                     sleep(contacts(&broker).pause(LOST, attempts)).await;
                     meet(&broker, &places, &mut turns).await;
                 }

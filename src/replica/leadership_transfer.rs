@@ -79,7 +79,7 @@ impl LeadershipTransfer {
             Some(Stage::Measuring(mark)) => Stage::Measuring(mark),
             Some(Stage::New | Stage::Undecided(..)) | None => Stage::New,
         };
-        let successors = Replicas::from_slice(successors);
+        let successors = Replicas::from(successors);
         Some(Box::new(Self { successors, stage }))
     }
 

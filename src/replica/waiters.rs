@@ -50,7 +50,7 @@ impl Signal {
 }
 
 /// Signals to raise when no lock is held.
-pub type Signals = SmallVec<[Arc<Signal>; 2]>;
+pub type Signals = SmallVec<Arc<Signal>, 2>;
 
 /// A position in [`OffsetWaiters`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

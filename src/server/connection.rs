@@ -86,8 +86,8 @@ fn later(until: Option<Instant>, mute: Duration) -> Option<Instant> {
 
 /// A second request is rarely the last one, so the list grows only once for all that a producer has under way.
 #[inline]
-fn push_unsent(unsent: &mut SmallVec<[Measured; 1]>, measured: Measured) {
-    if unsent.len() == unsent.inline_size() {
+fn push_unsent(unsent: &mut SmallVec<Measured, 1>, measured: Measured) {
+    if unsent.len() == 1 {
         unsent.reserve(7);
     }
     unsent.push(measured);
@@ -108,7 +108,7 @@ pub struct Connection {
     /// For the socket, while it is full.
     socket_memory: Option<Held>,
     /// Requests that have no response, or whose response is in the outbox.
-    unsent: SmallVec<[Measured; 1]>,
+    unsent: SmallVec<Measured, 1>,
     peer_done: bool,
     timer: Pin<Box<Sleep>>,
     /// Deadline of the timer.

@@ -155,7 +155,7 @@ fn is_end(error: &io::Error) -> bool {
 
 /// Like [`beginning`], for bytes that this process copies itself. An unreadable page must fail here, and
 /// not be sent as zeros.
-fn readable<'a>(parts: &'a [IoSlice<'_>], limit: usize) -> io::Result<SmallVec<[IoSlice<'a>; 64]>> {
+fn readable<'a>(parts: &'a [IoSlice<'_>], limit: usize) -> io::Result<SmallVec<IoSlice<'a>, 64>> {
     let parts = beginning(parts, limit);
     parts.iter().for_each(|part| disk::touch(part));
     match parts.iter().any(|part| disk::is_lost(part)) {
@@ -165,7 +165,7 @@ fn readable<'a>(parts: &'a [IoSlice<'_>], limit: usize) -> io::Result<SmallVec<[
 }
 
 /// At most `limit` bytes of these slices.
-fn beginning<'a>(parts: &'a [IoSlice<'_>], limit: usize) -> SmallVec<[IoSlice<'a>; 64]> {
+fn beginning<'a>(parts: &'a [IoSlice<'_>], limit: usize) -> SmallVec<IoSlice<'a>, 64> {
     let mut left = limit;
     let mut taken = SmallVec::new();
     for part in parts {

@@ -88,7 +88,7 @@ impl<'a> Cursor<'a> {
                 Some(header) if header.base_offset > next => {
                     let following = available(self.header_at(position + header.size() as u64))?;
                     let overlaps = |it: BatchHeader| it.base_offset < header.next_offset();
-                    Some(header).filter(|_| !following.is_some_and(overlaps))
+                    (!following.is_some_and(overlaps)).then_some(header)
                 }
                 header => header,
             };

@@ -43,7 +43,7 @@ impl FlushMark {
     pub fn hold(&self) -> bool {
         let held = |state| (state & WANTED != 0).then_some(state | HELD);
         self.state
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, held)
+            .try_update(Ordering::AcqRel, Ordering::Acquire, held)
             .is_ok()
     }
 

@@ -150,7 +150,7 @@ impl Room {
     /// Updates the free space: regularly, and after deletions.
     pub fn refresh(&self, disk: &dyn Disk, path: &Path) {
         let count_down = |left: u32| left.checked_sub(1);
-        let _ = (self.wanted_for).fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
+        let _ = (self.wanted_for).try_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
         if self.min_free.load(Ordering::Relaxed) == 0 {
             self.low.store(false, Ordering::Relaxed);
         } else if let Ok(Measured { free, floor, .. }) = self.look(disk, path) {

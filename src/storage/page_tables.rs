@@ -29,7 +29,7 @@ pub(super) struct MapTables {
     /// Small maps share their tables.
     per_region: u64,
     /// One bit for each region that was read.
-    regions: SmallVec<[u64; 1]>,
+    regions: SmallVec<u64, 1>,
 }
 
 impl PageTables {

@@ -109,7 +109,7 @@ pub(super) struct SyncState {
     /// Incremented by every truncation: a sync that started before it proves nothing.
     pub truncations: u64,
     /// Records for the next round of the journal, in offset order.
-    pub appended: SmallVec<[Appended; 1]>,
+    pub appended: SmallVec<Appended, 1>,
 }
 
 /// Records in one segment that were appended since the last round of the journal.

@@ -189,7 +189,7 @@ pub fn rows() -> Vec<Row> {
                     new!(TxnOffsetCommitRequestPartition committed_metadata: Some(text("")));
                 let topic = new!(TxnOffsetCommitRequestTopic name: topic_name("t"), partitions: vec![partition]);
                 new!(TxnOffsetCommitRequest transactional_id: transactional_id(), group_id: text("g").into(),
-                generation_id: -1, topics: vec![topic])
+                generation_id_or_member_epoch: -1, topics: vec![topic])
             },
         ),
         row(

@@ -119,7 +119,7 @@ fn transaction_ends_in_a_partition_that_is_not_visible_yet() {
     let node = TestNode::start(&[]);
     let mut client = node.connect();
     let broker = node.node().broker();
-    let here = Replicas::from_slice(&[broker.id]);
+    let here = Replicas::from([broker.id]);
     let partition = PartitionRegistration::new(here.clone(), [Uuid::nil()].into(), here);
     let topic = TopicImage {
         id: Uuid::from_u128(7),

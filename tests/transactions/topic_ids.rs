@@ -36,7 +36,7 @@ fn request(
             .with_producer_id(txn.producer_id.into())
             .with_producer_epoch(txn.epoch)
             .with_member_id(text(if epoch < 0 { "" } else { "m" }))
-            .with_generation_id(epoch)
+            .with_generation_id_or_member_epoch(epoch)
             .with_topics(partitions.iter().map(topic).collect()),
         topic_ids: partitions.iter().map(|(id, _)| *id).collect(),
     }

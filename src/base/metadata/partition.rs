@@ -17,9 +17,9 @@ use super::uploads::Uploads;
 use crate::ids::{BrokerId, LeaderEpoch, NO_LEADER, Offset, TopicId};
 
 /// Broker ids. Up to four need no heap allocation; few partitions have more replicas.
-pub type Replicas = SmallVec<[BrokerId; 4]>;
+pub type Replicas = SmallVec<BrokerId, 4>;
 /// The log directory of each replica, in the order of the replicas.
-pub type Directories = SmallVec<[Uuid; 1]>;
+pub type Directories = SmallVec<Uuid, 1>;
 
 /// State of a partition (Kafka's `PartitionRegistration`).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -178,7 +178,7 @@ impl PartitionRegistration {
     /// Returns the state after `change`. Only this method computes epochs.
     pub fn merge(&self, change: &PartitionChange) -> Self {
         let pick = |new: &Option<Replicas>, old: &[BrokerId]| {
-            new.clone().unwrap_or_else(|| Replicas::from_slice(old))
+            new.clone().unwrap_or_else(|| Replicas::from(old))
         };
         let mut merged = Self {
             replicas: pick(&change.replicas, &self.replicas),
@@ -285,22 +285,21 @@ impl PartitionChange {
 
 #[cfg(test)]
 mod tests {
-    use smallvec::smallvec;
 
     use super::*;
 
     fn partition() -> PartitionRegistration {
         PartitionRegistration::new(
-            smallvec![1, 2, 3],
-            smallvec![Uuid::from_u128(100); 3],
-            smallvec![1, 2, 3],
+            [1, 2, 3].into(),
+            [Uuid::from_u128(100); 3].into(),
+            [1, 2, 3].into(),
         )
     }
 
     #[test]
     fn changes_raise_the_partition_epoch_and_with_a_leader_the_leader_epoch() {
         let shrunk = partition().merge(&PartitionChange {
-            isr: Some(smallvec![1, 3]),
+            isr: Some([1, 3].into()),
             ..Default::default()
         });
         assert_eq!(
@@ -320,13 +319,13 @@ mod tests {
     #[test]
     fn empty_rare_lists_are_not_allocated() {
         let with = partition().merge(&PartitionChange {
-            elr: Some(smallvec![2]),
-            isr: Some(smallvec![1, 3]),
+            elr: Some([2].into()),
+            isr: Some([1, 3].into()),
             ..Default::default()
         });
         assert_eq!(with.elr(), [2]);
         let without = with.merge(&PartitionChange {
-            elr: Some(smallvec![]),
+            elr: Some([].into()),
             ..Default::default()
         });
         assert!(without.rare.is_none() && without.elr().is_empty());
@@ -337,7 +336,7 @@ mod tests {
     fn violated_invariants_are_described() {
         assert_eq!(partition().broken_invariant(), None);
         let outside = partition().merge(&PartitionChange {
-            isr: Some(smallvec![1, 4]),
+            isr: Some([1, 4].into()),
             ..Default::default()
         });
         assert_eq!(
@@ -345,7 +344,7 @@ mod tests {
             Some("a broker in the ISR has no replica")
         );
         let foreign = partition().merge(&PartitionChange {
-            isr: Some(smallvec![2]),
+            isr: Some([2].into()),
             ..Default::default()
         });
         assert_eq!(

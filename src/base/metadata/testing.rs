@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-use smallvec::smallvec;
 use uuid::Uuid;
 
 use super::*;
@@ -54,9 +52,9 @@ pub fn topic(id: u128, name: &str) -> MetadataRecord {
 
 pub fn partition(topic_id: u128, partition: i32) -> MetadataRecord {
     let registration = PartitionRegistration::new(
-        smallvec![1, 2],
-        smallvec![DIRECTORY_UNASSIGNED; 2],
-        smallvec![1, 2],
+        [1, 2].into(),
+        [DIRECTORY_UNASSIGNED; 2].into(),
+        [1, 2].into(),
     );
     MetadataRecord::Partition {
         topic_id: Uuid::from_u128(topic_id),

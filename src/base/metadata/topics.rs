@@ -169,7 +169,6 @@ pub fn unify(name: &str) -> Arc<str> {
 
 #[cfg(test)]
 mod tests {
-    use smallvec::smallvec;
     use uuid::Uuid;
 
     use super::*;
@@ -181,7 +180,7 @@ mod tests {
         topics.add_topic(a, &"a.b".into());
         topics.add_topic(b, &"plain".into());
         let partition =
-            PartitionRegistration::new(smallvec![1], smallvec![Uuid::from_u128(500)], smallvec![1]);
+            PartitionRegistration::new([1].into(), [Uuid::from_u128(500)].into(), [1].into());
         assert!(topics.add_partition(a, 0, partition.clone()));
         assert!(
             !topics.add_partition(a, 2, partition.clone()),

@@ -31,7 +31,7 @@ pub(super) enum Value {
     Quantiles(Box<Counts>, u64),
 }
 
-pub(super) type Labels = SmallVec<[Label; 2]>;
+pub(super) type Labels = SmallVec<Label, 2>;
 
 /// The samples of one scrape.
 #[derive(Debug, Default)]

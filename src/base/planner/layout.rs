@@ -9,7 +9,7 @@ use super::input::{Goal, Node, Partition};
 use crate::ids::BrokerId;
 use crate::metadata::Replicas;
 
-type Hosts = SmallVec<[usize; 4]>;
+type Hosts = SmallVec<usize, 4>;
 
 #[derive(Default)]
 pub struct Host {

@@ -65,7 +65,6 @@ pub fn ids(ids: impl IntoIterator<Item = ids::BrokerId>) -> Vec<BrokerId> {
 
 #[cfg(test)]
 mod tests {
-    use smallvec::smallvec;
     use uuid::Uuid;
 
     use super::*;
@@ -97,14 +96,15 @@ mod tests {
             .records
             .extend(brokers.map(|broker| MetadataRecord::RegisterBroker(Box::new(broker))));
         let image = replay_all(MetadataImage::default(), &[registrations]);
-        let directories = smallvec![
+        let directories = [
             directory_of_1,
             DIRECTORY_UNASSIGNED,
             DIRECTORY_UNASSIGNED,
-            DIRECTORY_UNASSIGNED
-        ];
+            DIRECTORY_UNASSIGNED,
+        ]
+        .into();
         let mut partition =
-            PartitionRegistration::new(smallvec![1, 2, 3, 4], directories, smallvec![1, 3]);
+            PartitionRegistration::new([1, 2, 3, 4].into(), directories, [1, 3].into());
         partition.leader = leader;
         let view = PartitionView {
             image: &image,

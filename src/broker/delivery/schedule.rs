@@ -47,7 +47,7 @@ impl Budget {
 
     fn take(&self, pairs: usize) -> bool {
         self.free
-            .fetch_update(Relaxed, Relaxed, |free| free.checked_sub(pairs))
+            .try_update(Relaxed, Relaxed, |free| free.checked_sub(pairs))
             .is_ok()
     }
 }

@@ -115,7 +115,7 @@ impl Fetches {
     fn take_room(&self) -> bool {
         let one_more = |readers: usize| (readers < READERS_OF_NODE_MAX).then_some(readers + 1);
         let has_room = (self.readers_of_node)
-            .fetch_update(Relaxed, Relaxed, one_more)
+            .try_update(Relaxed, Relaxed, one_more)
             .is_ok();
         self.is_partial.fetch_or(!has_room, Relaxed);
         has_room

@@ -44,10 +44,7 @@ pub async fn start(
     let mut refused = Vec::new();
     for topic in client.retrying(send).await?.results {
         refused.extend(topic.partitions.iter().filter_map(|result| {
-            let name = format!(
-                "partition {}-{}",
-                &*topic.topic_name, result.partition_index
-            );
+            let name = format!("partition {}-{}", *topic.topic_name, result.partition_index);
             Some(ClientError::refused(name, result.error_code.err()?))
         }));
     }

@@ -110,7 +110,7 @@ pub(super) async fn produce(
                     .record_errors
                     .first()
                     .and_then(|error| error.batch_index_error_message.as_deref());
-                let own = Some(OWN_TOPIC).filter(|_| code == ErrorCode::InvalidTopicException);
+                let own = (code == ErrorCode::InvalidTopicException).then_some(OWN_TOPIC);
                 let message = first.or(row.error_message.as_deref()).or(own);
                 Err(ClientError::refused_with(
                     format!("partition {topic}-{}", row.index),

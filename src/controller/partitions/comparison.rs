@@ -43,7 +43,7 @@ struct Reports {
     leader_epoch: LeaderEpoch,
     patient_until: Mono,
     /// With the epoch of the broker, because its next start may find a shorter log.
-    logs: SmallVec<[(BrokerId, i64, LogEnd); 3]>,
+    logs: SmallVec<(BrokerId, i64, LogEnd), 3>,
 }
 
 /// What a comparison has found.

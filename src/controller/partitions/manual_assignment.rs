@@ -21,7 +21,7 @@ pub(crate) fn check_manual_assignment(
     if replicas.is_empty() {
         return refuse("an empty replica list.".into());
     }
-    let mut sorted = Replicas::from_slice(replicas);
+    let mut sorted = Replicas::from(replicas);
     sorted.sort();
     let mut previous = None;
     for id in &sorted {

@@ -184,8 +184,8 @@ fn start(
     let mut removing = without(&partition.replicas, target);
     removing.retain(|id| is_needed(id));
     removing.sort();
-    let mut replicas = Replicas::from_slice(target);
-    replicas.extend_from_slice(&removing);
+    let mut replicas = Replicas::from(target);
+    replicas.extend(&removing);
     let adding = without(&replicas, &original);
     let active = |id| scope.draft.is_active(id);
     scope.change(index, partition, active, |builder| {

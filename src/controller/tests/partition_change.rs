@@ -32,7 +32,7 @@ const BEFORE: Before = Before {
 
 impl Before {
     fn partition(&self) -> PartitionRegistration {
-        let list = |ids: &[i32]| Replicas::from_slice(ids);
+        let list = |ids: &[i32]| Replicas::from(ids);
         let directories = self
             .replicas
             .iter()
@@ -92,7 +92,7 @@ fn change(before: Before, ask: Ask) -> String {
     .election(ask.election)
     .unclean_shutdown(ask.unclean);
     if let Some(isr) = ask.isr {
-        builder = builder.isr(Replicas::from_slice(isr));
+        builder = builder.isr(Replicas::from(isr));
     }
     if ask.is_flushed {
         builder = builder.flushed();

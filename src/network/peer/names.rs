@@ -17,7 +17,7 @@ impl Peers {
     /// servers does not grow with the square of the nodes.
     pub async fn watch_names(&self) {
         let mut before = BTreeSet::new();
-        for round in 0_usize.. {
+        for round in 0..=usize::MAX {
             let addresses = self.addresses().into_values();
             let hosts: BTreeSet<String> = addresses.map(|it| it.host).collect();
             let slow = self.resolver.slow();

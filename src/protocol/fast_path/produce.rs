@@ -26,7 +26,7 @@ pub struct ProduceRequest {
     pub transactional_id: Option<TransactionalId>,
     pub acks: i16,
     pub timeout_ms: i32,
-    pub topic_data: SmallVec<[TopicProduceData; 1]>,
+    pub topic_data: SmallVec<TopicProduceData, 1>,
 }
 
 /// It has a name or an id, depending on the version.
@@ -34,7 +34,7 @@ pub struct ProduceRequest {
 pub struct TopicProduceData {
     pub name: TopicName,
     pub topic_id: Uuid,
-    pub partition_data: SmallVec<[PartitionProduceData; 1]>,
+    pub partition_data: SmallVec<PartitionProduceData, 1>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -46,7 +46,7 @@ pub struct PartitionProduceData {
 /// It has no slice of its request, which would keep all records in memory.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProduceResponse {
-    pub responses: SmallVec<[TopicProduceResponse; 1]>,
+    pub responses: SmallVec<TopicProduceResponse, 1>,
     pub throttle_time_ms: i32,
     pub node_endpoints: Vec<NodeEndpoint>,
 }
@@ -56,7 +56,7 @@ pub struct TopicProduceResponse {
     /// `None` in the versions with ids.
     pub name: Option<Arc<str>>,
     pub topic_id: Uuid,
-    pub partition_responses: SmallVec<[PartitionProduceResponse; 1]>,
+    pub partition_responses: SmallVec<PartitionProduceResponse, 1>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]

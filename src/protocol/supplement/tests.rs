@@ -366,7 +366,7 @@ fn txn_offset_commit_6_has_topic_ids() {
         .with_group_id(string("g").into())
         .with_producer_id(9.into())
         .with_producer_epoch(2)
-        .with_generation_id(4)
+        .with_generation_id_or_member_epoch(4)
         .with_member_id(string("m"))
         .with_group_instance_id(Some(string("i")))
         .with_topics(vec![

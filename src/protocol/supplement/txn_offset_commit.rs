@@ -66,7 +66,7 @@ impl ApiMessage for TxnOffsetCommitRequest {
                 .with_group_id(get_string(buf)?.into())
                 .with_producer_id(get_i64(buf)?.into())
                 .with_producer_epoch(get_i16(buf)?)
-                .with_generation_id(get_i32(buf)?)
+                .with_generation_id_or_member_epoch(get_i32(buf)?)
                 .with_member_id(get_string(buf)?)
                 .with_group_instance_id(get_nullable_string(buf)?)
                 .with_topics(get_array(buf, |buf| {
@@ -91,7 +91,7 @@ impl ApiMessage for TxnOffsetCommitRequest {
         put_string(buf, &request.group_id);
         buf.put_i64(request.producer_id.0);
         buf.put_i16(request.producer_epoch);
-        buf.put_i32(request.generation_id);
+        buf.put_i32(request.generation_id_or_member_epoch);
         put_string(buf, &request.member_id);
         put_nullable_string(buf, request.group_instance_id.as_deref());
         put_array(buf, &request.topics, |buf, topic| {

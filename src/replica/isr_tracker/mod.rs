@@ -103,7 +103,7 @@ pub(crate) struct FollowerView {
 /// The default has no followers; [`IsrTracker::committed`] adds them.
 #[derive(Clone, Debug, Default)]
 pub struct IsrTracker {
-    followers: SmallVec<[Follower; 2]>,
+    followers: SmallVec<Follower, 2>,
     change: Option<Change>,
     /// Set by an unclean election until a change of the ISR tells the controller that the leader has
     /// recovered.
@@ -149,7 +149,7 @@ struct Follower {
 struct Change {
     /// With the broker epochs in which the members have caught up. A repeated request keeps them: a
     /// follower that has restarted since may have lost records.
-    members: SmallVec<[Member; 4]>,
+    members: SmallVec<Member, 4>,
     /// The request has no response yet.
     in_flight: bool,
 }
@@ -392,7 +392,7 @@ impl IsrTracker {
         self.assert_invariants();
     }
 
-    pub(crate) fn take_views(&mut self) -> SmallVec<[FollowerView; 2]> {
+    pub(crate) fn take_views(&mut self) -> SmallVec<FollowerView, 2> {
         let views = self.followers.iter_mut().map(|follower| FollowerView {
             id: follower.id,
             log_end: follower.log_end,
@@ -431,7 +431,7 @@ impl IsrTracker {
         now: Mono,
         max_lag: Duration,
         leader: LeaderOffsets,
-    ) -> Option<SmallVec<[Member; 4]>> {
+    ) -> Option<SmallVec<Member, 4>> {
         if self.change.is_none() {
             let stays = |f: &&Follower| match f.in_sync {
                 true => !f.is_slow(now, max_lag) && !f.is_expelled,

@@ -20,7 +20,7 @@ pub(super) struct Followers {
     pub(super) tracker: IsrTracker,
     pub(super) marked: Option<Box<MarkedFollowers>>,
     pub(super) transfer: Option<Box<LeadershipTransfer>>,
-    subscribers: SmallVec<[Subscriber; 2]>,
+    subscribers: SmallVec<Subscriber, 2>,
 }
 
 /// A follower's stream that has read this partition.
@@ -102,7 +102,7 @@ impl Followers {
             return;
         }
         let now = Offsets::of(log);
-        self.subscribers.retain(|subscriber| {
+        self.subscribers.retain_mut(|subscriber| {
             let seen = subscriber.seen;
             let is_due = now.log_end > seen.log_end
                 || now.log_start > seen.log_start

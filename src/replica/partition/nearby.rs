@@ -88,7 +88,6 @@ impl Partition {
 
 #[cfg(test)]
 mod tests {
-    use smallvec::smallvec;
 
     use super::*;
     use crate::fetch::PartitionFetch;
@@ -176,7 +175,7 @@ mod tests {
     }
 
     fn remove_near(replicas: &mut Replicas) {
-        replicas.change(|it| it.set_rare(smallvec![], smallvec![], smallvec![], smallvec![NEAR]));
+        replicas.change(|it| it.set_rare([].into(), [].into(), [].into(), [NEAR].into()));
     }
 
     #[test]
@@ -187,9 +186,9 @@ mod tests {
             [0, 2, 3].map(|it| at(&leader, it)),
             [Err(NEAR), Err(NEAR), Ok(0)]
         );
-        leader.change(|partition| partition.isr = smallvec![1, 3]);
+        leader.change(|partition| partition.isr = [1, 3].into());
         assert_eq!(at(&leader, 0), Ok(0));
-        leader.change(|partition| partition.isr = smallvec![1, 2, 3]);
+        leader.change(|partition| partition.isr = [1, 2, 3].into());
         assert_eq!(at(&leader, 0), Err(NEAR));
         remove_near(&mut leader);
         assert_eq!(at(&leader, 0), Ok(0));
@@ -216,7 +215,7 @@ mod tests {
     #[test]
     fn follower_in_doubt_sends_consumers_to_the_leader() {
         let troubles: [fn(&mut Replicas); 4] = [
-            |it| drop(it.change(|partition| partition.isr = smallvec![1, 3])),
+            |it| drop(it.change(|partition| partition.isr = [1, 3].into())),
             remove_near,
             |it| it.partition(0).set_repair_has_failed(true),
             |it| it.partition(0).state.lock().is_stranded = true,

@@ -82,7 +82,7 @@ pub struct IsrRequest {
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
     /// The new ISR without the leader.
-    pub followers: SmallVec<[Member; 4]>,
+    pub followers: SmallVec<Member, 4>,
     /// The follower to which the leader hands over.
     pub successor: Option<BrokerId>,
 }

@@ -46,7 +46,7 @@ pub(super) struct Leadership {
     /// Records below it may have been acknowledged without the followers, also by an earlier leader.
     pub(super) unreplicated_end: Offset,
     /// The committed ISR.
-    pub(super) isr: SmallVec<[BrokerId; 4]>,
+    pub(super) isr: SmallVec<BrokerId, 4>,
     /// Number of replicas, without those that a reassignment adds: `min.insync.replicas` must not
     /// stop producers while the first copy is made.
     pub(super) replicas: usize,

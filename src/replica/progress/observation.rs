@@ -49,7 +49,7 @@ pub(crate) struct Lead {
     pub min_isr: usize,
     /// Which of the two streams of a follower carries the partition.
     pub is_durable: bool,
-    pub followers: SmallVec<[FollowerView; 2]>,
+    pub followers: SmallVec<FollowerView, 2>,
     /// Empty unless a leadership transfer waits.
     pub successors: Replicas,
 }

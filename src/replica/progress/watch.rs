@@ -113,7 +113,7 @@ struct Pending {
     high_watermark: Standstill,
     /// The leader's own disk, while an in-sync follower is ahead of it.
     disk: Option<Standstill>,
-    followers: SmallVec<[Awaited; 2]>,
+    followers: SmallVec<Awaited, 2>,
     /// An earlier log end offset that no possible successor has reached. `None` without such a follower.
     uncopied: Option<Standstill>,
 }

@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use smallvec::smallvec;
-
 use super::*;
 use crate::fetcher::{FetchOptions, Fetchers};
 use crate::sender::tests::link::{FETCHER, Link};
@@ -68,7 +66,7 @@ impl Pair {
         if is_reassignment {
             for replicas in [&mut pair.leader, &mut pair.follower] {
                 let moved = &mut replicas.partitions[1];
-                moved.set_rare(smallvec![], smallvec![], smallvec![2], smallvec![]);
+                moved.set_rare([].into(), [].into(), [2].into(), [].into());
                 moved.partition_epoch += 1;
             }
         }

@@ -90,7 +90,7 @@ impl Log {
         now: TimestampMs,
     ) -> Result<Option<LogAppendInfo>, AppendError> {
         self.check_open()?;
-        let mut all = SmallVec::<[Batch; 4]>::new();
+        let mut all = SmallVec::<Batch, 4>::new();
         let mut last = self.log_end_offset() - 1;
         for batch in batches(fetched) {
             let mut batch = batch?;
@@ -179,7 +179,7 @@ impl Log {
         self.reserve_transactions(&updates)?;
         let stamped = run.iter().take_while(|_| is_stamped);
         let headers: Vec<_> = stamped.map(|batch| batch.header.encode()).collect();
-        let mut written = SmallVec::<[IoSlice<'_>; 2]>::new();
+        let mut written = SmallVec::<IoSlice<'_>, 2>::new();
         for (header, batch) in headers.iter().zip(run) {
             written.extend([IoSlice::new(header), IoSlice::new(batch.body())]);
         }

@@ -116,7 +116,7 @@ pub(super) struct ProducerAppendInfo {
     /// Epoch and last sequence before this append.
     before: (ProducerEpoch, i32),
     pub updated: ProducerStateEntry,
-    pub started: SmallVec<[TxnMetadata; 1]>,
+    pub started: SmallVec<TxnMetadata, 1>,
     /// Whether the append contains a transactional batch, which uses up the verification.
     pub transactional: bool,
 }

@@ -62,7 +62,7 @@ pub struct ProducerStateEntry {
     pub last_timestamp: TimestampMs,
     /// First offset of the open transaction.
     pub txn_first_offset: Option<Offset>,
-    batches: SmallVec<[BatchMetadata; WINDOW]>,
+    batches: SmallVec<BatchMetadata, WINDOW>,
 }
 
 impl Default for ProducerStateEntry {

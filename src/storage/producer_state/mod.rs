@@ -72,8 +72,8 @@ pub struct Incomplete {
 #[derive(Debug)]
 pub struct ProducerUpdates {
     origin: AppendOrigin,
-    infos: SmallVec<[ProducerAppendInfo; 1]>,
-    completed: SmallVec<[CompletedTxn; 1]>,
+    infos: SmallVec<ProducerAppendInfo, 1>,
+    completed: SmallVec<CompletedTxn, 1>,
 }
 
 impl ProducerUpdates {

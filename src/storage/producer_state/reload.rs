@@ -186,7 +186,7 @@ impl ProducerStateManager {
         dir: &Path,
         which: impl Fn(Offset) -> bool,
     ) -> Result<(), FileError> {
-        let removed: SmallVec<[Offset; 4]> = self
+        let removed: SmallVec<Offset, 4> = self
             .snapshots
             .iter()
             .copied()

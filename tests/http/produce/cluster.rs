@@ -11,7 +11,7 @@ const WRITERS: usize = 4;
 fn write(http: &Http, writer: usize, progress: &AtomicUsize) -> Vec<(i64, Vec<u8>)> {
     let mut written = Vec::new();
     while progress
-        .fetch_update(SeqCst, SeqCst, |it| it.checked_add(1))
+        .try_update(SeqCst, SeqCst, |it| it.checked_add(1))
         .is_ok()
     {
         let values = [0, 1, 2].map(|it| format!("{writer}-{}", written.len() + it));

@@ -31,7 +31,7 @@ pub async fn inspect(cluster: &Cluster) -> Result<(), String> {
             continue;
         };
         // With a wrong clock, a time does not name a restore point.
-        let at = Some(oldest.time).filter(|_| cluster.plan.has_right_clocks());
+        let at = cluster.plan.has_right_clocks().then_some(oldest.time);
         for at in BTreeSet::from([None, at]) {
             let point = read(cluster, &bucket, at).await;
             let point = point.map_err(|it| format!("a restore at {at:?}: {it}"))?;

@@ -134,7 +134,7 @@ mod tests {
     fn all_nodes_have_the_same_authority() {
         let of = |secret| Authority::of(secret).unwrap();
         let names = ["localhost".to_owned(), "127.0.0.1".to_owned()];
-        let today = jiff::Zoned::now().date();
+        let today = jiff::ZonedDateTime::now().date();
         let issued = of(SECRET).issue(&names, today).unwrap();
         assert!(issued.starts_with("-----BEGIN PRIVATE KEY-----"));
         for (name, accepted) in [("localhost", true), ("127.0.0.1", true), ("n1", false)] {

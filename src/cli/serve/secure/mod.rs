@@ -250,7 +250,7 @@ impl Security {
         for secret in secrets.iter().chain(former) {
             authorities += &Authority::of(secret.reveal())?.certificate();
         }
-        let today = jiff::Zoned::now().date();
+        let today = jiff::ZonedDateTime::now().date();
         let issuer = Authority::of(secrets.oldest().reveal())?;
         Ok((authorities, issuer.issue(&names::of_node(config), today)?))
     }

@@ -109,10 +109,10 @@ impl<'a> PartitionChangeBuilder<'a> {
             election: Election::Online,
             isr: partition.isr.clone(),
             replicas: partition.replicas.clone(),
-            removing: Replicas::from_slice(partition.removing()),
-            adding: Replicas::from_slice(partition.adding()),
-            elr: Replicas::from_slice(partition.elr()),
-            last_known_elr: Replicas::from_slice(partition.last_known_elr()),
+            removing: Replicas::from(partition.removing()),
+            adding: Replicas::from(partition.adding()),
+            elr: Replicas::from(partition.elr()),
+            last_known_elr: Replicas::from(partition.last_known_elr()),
             compared: None,
             recovering: partition.recovering,
             directories: partition
@@ -381,7 +381,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             return;
         }
         if leader != NO_LEADER && !self.isr.contains(&leader) && !unclean {
-            self.isr = Replicas::from_slice(&[leader]);
+            self.isr = Replicas::from([leader]);
             for list in [&mut self.last_known_elr, &mut self.elr] {
                 list.retain(|r| *r != leader);
             }
@@ -393,7 +393,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         change.leader = Some(leader);
         if unclean {
             tracing::info!(topic = %self.topic_id, partition = self.index, leader, "unclean leader election: records may be lost");
-            change.isr = Some(Replicas::from_slice(&[leader]));
+            change.isr = Some(Replicas::from([leader]));
             if !self.partition.recovering {
                 change.recovering = Some(true);
             }

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use openraft::CommittedLeaderId;
-use smallvec::smallvec;
 use uuid::Uuid;
 
 use super::error::{RecoveryError, refused};
@@ -158,9 +157,9 @@ fn convert(mut record: MetadataRecord, node: &Founder<'_>) -> Option<MetadataRec
             registration,
         } => {
             let mut own = PartitionRegistration::new(
-                smallvec![node.id],
-                smallvec![node.directory],
-                smallvec![node.id],
+                [node.id].into(),
+                [node.directory].into(),
+                [node.id].into(),
             );
             own.leader_epoch = (node.leader_epoch)(*topic_id, *partition);
             (own.partition_epoch, own.deleted_before) =

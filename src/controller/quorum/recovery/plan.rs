@@ -276,7 +276,7 @@ impl<'a> Survivors<'a> {
             after.directories.insert(0, DIRECTORY_UNASSIGNED);
         }
         let [adding, removing] = match after.replicas == before.replicas {
-            true => [before.adding(), before.removing()].map(Replicas::from_slice),
+            true => [before.adding(), before.removing()].map(Replicas::from),
             false => Default::default(),
         };
         // Backups of several nodes differ in age, so the election must wait for all of them.

@@ -53,9 +53,9 @@ fn write_node_of(voters: &[BrokerId], disk: &SimulatedDisk, node: BrokerId, blan
             topic_id: Uuid::from_u128(7000),
             partition: index as i32,
             registration: PartitionRegistration::new(
-                Replicas::from_slice(replicas),
+                Replicas::from(replicas),
                 directories.collect(),
-                Replicas::from_slice(isr),
+                Replicas::from(isr),
             ),
         });
         if replicas.contains(&node) {

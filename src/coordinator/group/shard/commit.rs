@@ -325,7 +325,7 @@ impl GroupShard {
         let committer = Committer {
             member_id: &request.member_id,
             instance_id: request.group_instance_id.as_ref(),
-            generation: request.generation_id,
+            generation: request.generation_id_or_member_epoch,
         };
         let validated = match self.groups.get(group_id) {
             Some(group) => {

@@ -638,7 +638,7 @@ async fn transactional_offsets_do_not_apply_to_a_recreated_topic() {
         .with_group_id(text("g").into())
         .with_producer_id(producer.id.into())
         .with_producer_epoch(producer.epoch)
-        .with_generation_id(-1)
+        .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
     let ids = HashMap::from([(text("t").into(), Uuid::from_u128(1))]);
     let response = coordinator

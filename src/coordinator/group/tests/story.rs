@@ -231,7 +231,7 @@ impl World {
             let request = TxnOffsetCommitRequest::default()
                 .with_group_id(self.group.clone().into())
                 .with_producer_id(producer.parse::<i64>().expect("a producer id").into())
-                .with_generation_id(generation)
+                .with_generation_id_or_member_epoch(generation)
                 .with_member_id(member_id)
                 .with_group_instance_id(instance_id)
                 .with_topics(topics.collect());

@@ -421,7 +421,7 @@ impl World {
                 let listed = groups.iter().map(|it| {
                     format!(
                         "{}:{}:{}:{}",
-                        &*it.group_id, it.group_state, it.protocol_type, it.group_type
+                        *it.group_id, it.group_state, it.protocol_type, it.group_type
                     )
                 });
                 listed.collect::<Vec<_>>().join(" ")

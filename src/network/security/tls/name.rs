@@ -52,14 +52,7 @@ fn value(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
             String::from_utf8_lossy(bytes).into_owned()
         }
         Tag::TeletexString => bytes.iter().map(|byte| char::from(*byte)).collect(),
-        Tag::BmpString => {
-            let units = bytes
-                .chunks_exact(2)
-                .map(|two| u16::from_be_bytes([two[0], two[1]]));
-            char::decode_utf16(units)
-                .map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER))
-                .collect()
-        }
+        Tag::BmpString => String::from_utf16be_lossy(bytes),
         _ => return None,
     })
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use bytes::Bytes;
-use smallvec::smallvec;
 
 use super::*;
 use crate::manager::ReplicaManager;
@@ -36,9 +35,9 @@ fn topic(
 ) -> TopicImage {
     let partition = |_| {
         let mut partition = PartitionRegistration::new(
-            smallvec![LEADER, FOLLOWER],
-            smallvec![DIRECTORY_UNASSIGNED; 2],
-            smallvec![LEADER],
+            [LEADER, FOLLOWER].into(),
+            [DIRECTORY_UNASSIGNED; 2].into(),
+            [LEADER].into(),
         );
         (partition.leader, partition.leader_epoch) = (leader, epoch);
         change(&mut partition);
@@ -281,7 +280,7 @@ fn in_sync_follower_keeps_committed_records_that_its_leader_lacks() {
     append(&follower, 0, 1, 1);
     with_log(&follower, 0, |log| log.set_high_watermark(2));
     let end = || with_log(&follower, 0, |log| log.log_end_offset());
-    let both = |partition: &mut PartitionRegistration| partition.isr = smallvec![LEADER, FOLLOWER];
+    let both = |partition: &mut PartitionRegistration| partition.isr = [LEADER, FOLLOWER].into();
     let in_sync = topic(1, LEADER, 2, both);
     apply(&leader, &in_sync);
     apply(&follower, &in_sync);
@@ -384,7 +383,7 @@ fn partitions_follow_their_leader_and_their_class_of_durability() {
         assert!(places(&fetchers).is_empty());
     }
     fetchers.follow(FOLLOWER, &led_by(1, 4), &config);
-    let moved = topic(2, 1, 5, |p| p.replicas = smallvec![1, 3]);
+    let moved = topic(2, 1, 5, |p| p.replicas = [1, 3].into());
     fetchers.follow(FOLLOWER, &moved, &config);
     assert!(places(&fetchers).is_empty());
     fetchers.follow(FOLLOWER, &led_by(1, 6), &config);

@@ -5,8 +5,6 @@ mod moves;
 mod unopenable;
 
 use std::path::Path;
-
-use smallvec::smallvec;
 use uuid::Uuid;
 
 use super::*;
@@ -34,9 +32,9 @@ fn start(disk: &SimulatedDisk, dirs: &[&str]) -> ReplicaManager {
 fn topic(id: u128, directories: &[Uuid]) -> TopicImage {
     let partition = |directory| {
         Arc::new(PartitionRegistration::new(
-            smallvec![1],
-            smallvec![directory],
-            smallvec![1],
+            [1].into(),
+            [directory].into(),
+            [1].into(),
         ))
     };
     TopicImage {

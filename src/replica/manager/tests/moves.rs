@@ -6,7 +6,7 @@ use super::*;
 fn moved_away(topic: &TopicImage) -> TopicImage {
     let mut moved = topic.clone();
     let partition = Arc::make_mut(&mut moved.partitions[0]);
-    (partition.replicas, partition.isr) = (smallvec![2], smallvec![2]);
+    (partition.replicas, partition.isr) = ([2].into(), [2].into());
     (partition.leader, partition.leader_epoch) = (2, 1);
     moved
 }
