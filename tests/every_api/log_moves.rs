@@ -21,7 +21,7 @@ fn replicas(client: &mut Client) -> Vec<String> {
                     .is_future_key
                     .then(|| format!(" future, {} behind", it.offset_lag));
                 let (number, future) = (it.partition_index, future.unwrap_or_default());
-                format!("{name} {}-{number}{future}", &*topic.name)
+                format!("{name} {}-{number}{future}", *topic.name)
             }));
         }
     }

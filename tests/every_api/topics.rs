@@ -621,7 +621,7 @@ fn page(response: &DescribeTopicPartitionsResponse) -> String {
         } else {
             code(topic.error_code)
         };
-        format!("{}:{what}", &**topic.name.as_ref().unwrap())
+        format!("{}:{what}", **topic.name.as_ref().unwrap())
     });
     let next = response
         .next_cursor
