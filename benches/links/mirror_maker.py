@@ -13,7 +13,7 @@ from pathlib import Path
 
 from versus.brokers import KAFKA_JVM, Broker, wait_for
 
-VERSION = "4.3.1"
+VERSION = "4.3.2"
 # The heap of bin/connect-standalone.sh.
 JVM = [option for option in KAFKA_JVM if not option.startswith("-Xm")] + ["-Xms256m", "-Xmx2g"]
 CONVERTER = "org.apache.kafka.connect.converters.ByteArrayConverter"

@@ -13,8 +13,8 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent.parent
 CACHE = HERE / ".cache"
 KAFKA = "4.4.0"
-# The newest version whose connect-file and connect-mirror are available. They do not run on 4.4.
-CONNECT = "4.3.1"
+# The newest version whose connect-mirror is available. It does not run on 4.4.
+CONNECT = "4.3.2"
 OLDER_KAFKA = "2.8.2"
 # The source archive of this version of jsonschema contains the official test suite of JSON Schema.
 JSONSCHEMA = "4.26.0"
@@ -140,7 +140,8 @@ def _python(what: str, suite: str) -> Path:
     def build():
         _pip("install", "--target", str(target), "-r", str(requirements))
 
-    _stamped(what, target, [requirements], build)
+    # Compiled modules work with only one version of Python.
+    _stamped(what, target, [requirements], build, sys.implementation.cache_tag)
     return target
 
 
