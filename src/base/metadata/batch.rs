@@ -5,6 +5,8 @@
 //! next one. So a late batch of a deposed controller, or a batch that arrives twice, changes
 //! nothing on any node.
 
+use std::fmt;
+
 use super::record::MetadataRecord;
 use super::wire::{DecodeError, Reader, Writer};
 use crate::ids::Offset;
@@ -25,6 +27,13 @@ pub enum Applied {
     Ok { offset: Offset },
     /// Ignored: another controller has claimed `epoch`.
     Fenced { epoch: i32 },
+}
+
+/// Without the records, which may contain secrets.
+impl fmt::Display for RecordBatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} records", self.records.len())
+    }
 }
 
 impl RecordBatch {

@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, VoteRequest, VoteResponse};
+use openraft::rt::WatchReceiver;
 
 use super::elections::PreVote;
 use super::error::{QuorumError, stopped};
 use super::history::{contradicts, generation};
-use super::message::{Heartbeat, HeartbeatResponse, MemberNews, PreVoteRequest, Request, Response};
+use super::message::{
+    Appended, Heartbeat, HeartbeatResponse, MemberNews, PreVoteRequest, Request, Response,
+};
 use super::raft::{LogId, Meta, Vote, VoterKey};
 use super::shared::Shared;
 use klamm_network::peer::Probe;
@@ -31,7 +34,11 @@ impl Shared {
                     self.check_entries(from, &append).await?;
                     self.check_demotion(&append)?;
                     let answer = self.raft.append_entries(append).await.map_err(stopped)?;
-                    Ok(Response::Appended(answer))
+                    Ok(Response::Appended(match answer {
+                        Ok(_) => Appended::Success,
+                        Err(AppendError::Conflict { .. }) => Appended::Conflict,
+                        Err(AppendError::HigherVote(vote)) => Appended::HigherVote(vote),
+                    }))
                 }
                 Request::Vote {
                     request,
@@ -190,23 +197,23 @@ impl Shared {
     async fn vote(
         &self,
         from: VoterKey,
-        request: VoteRequest<VoterKey>,
+        request: VoteRequest<Meta>,
         is_transfer: bool,
-    ) -> Result<VoteResponse<VoterKey>, QuorumError> {
+    ) -> Result<VoteResponse<Meta>, QuorumError> {
         // While the leader is heard, it relies on the votes of this node (its lease).
         let may_vote = {
             let (state, now) = (self.state.lock(), self.clock.mono());
             state.elections.may_vote(now) || state.elections.leader(now) == Some(from)
         };
         if !is_transfer && !may_vote {
-            let vote = self.raft.metrics().borrow().vote;
+            let vote = self.raft.metrics().borrow_watched().vote;
             return Ok(VoteResponse::new(vote, self.last(), false));
         }
         if request.vote > self.store.vote() && request.last_log_id >= self.last() {
             self.state.lock().elections.on_vote(self.clock.mono());
             self.changed.notify_one();
         }
-        self.raft.vote(request).await.map_err(stopped)
+        self.cast_vote(request).await
     }
 
     async fn pre_vote(&self, from: VoterKey, request: PreVoteRequest) -> bool {

@@ -469,9 +469,8 @@ pub fn is_majority(voters: &[BTreeSet<VoterKey>], some: &BTreeSet<VoterKey>) -> 
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
-
     use super::*;
+    use crate::quorum::raft::entry_id;
     use crate::quorum::testing::key;
 
     fn ms(ms: u64) -> Mono {
@@ -479,7 +478,7 @@ mod tests {
     }
 
     fn entry(index: u64) -> Option<LogId> {
-        Some(LogId::new(CommittedLeaderId::new(1, key(3)), index))
+        Some(entry_id(1, key(3), index))
     }
 
     /// Node `own` of three voters, which last heard the leader 3 at 1000 ms.

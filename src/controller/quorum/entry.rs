@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::EntryPayload;
 use uuid::Uuid;
 
-use super::raft::{Entry, Held, LogId, Membership, StoredMembership, VoterKey, VoterNode};
+use super::raft::{
+    Entry, Held, LogId, Membership, StoredMembership, VoterKey, VoterNode, entry_id,
+};
 use klamm_base::metadata::{DecodeError, Endpoint, RecordBatch, WireReader, WireWriter};
 
 mod kind {
@@ -63,10 +65,7 @@ pub fn write_log_id(out: &mut Vec<u8>, id: &LogId) {
 
 pub fn read_log_id(r: &mut WireReader<'_>) -> Result<LogId, DecodeError> {
     let (index, term) = (r.uvarint()?, r.uvarint()?);
-    Ok(LogId::new(
-        CommittedLeaderId::new(term, read_voter(r)?),
-        index,
-    ))
+    Ok(entry_id(term, read_voter(r)?, index))
 }
 
 pub fn write_voter(w: &mut WireWriter<'_>, voter: &VoterKey) {
@@ -133,7 +132,7 @@ fn read_membership(r: &mut WireReader<'_>) -> Result<Membership, DecodeError> {
         Ok((key, VoterNode { endpoints }))
     })?;
     r.tagged(|_, _| Ok(()))?;
-    Ok(Membership::new(configs, nodes))
+    Membership::new(configs, nodes).map_err(|_| DecodeError::OutOfRange)
 }
 
 /// Writes a membership with the id of the entry that set it, as stored in a snapshot.
@@ -170,8 +169,9 @@ mod tests {
             }],
         };
         let joint = vec![BTreeSet::from([voters[0]]), BTreeSet::from(voters)];
-        let membership = Membership::new(joint, BTreeMap::from(voters.map(|v| (v, node.clone()))));
-        let log_id = LogId::new(CommittedLeaderId::new(7, voters[1]), 300);
+        let membership =
+            Membership::new(joint, BTreeMap::from(voters.map(|v| (v, node.clone())))).unwrap();
+        let log_id = entry_id(7, voters[1], 300);
         let batch = RecordBatch {
             claim_epoch: 3,
             seq: 9,

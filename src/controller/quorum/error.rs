@@ -3,8 +3,6 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use openraft::AnyError;
-
 use super::raft::VoterKey;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::snapshot::LoadError;
@@ -83,9 +81,12 @@ impl QuorumError {
         let path = path.to_owned();
         move |source| Self::Io { op, path, source }
     }
+}
 
-    pub(super) fn any(&self) -> AnyError {
-        AnyError::new(self)
+/// raft's storage reports its failures as I/O errors.
+impl From<QuorumError> for io::Error {
+    fn from(error: QuorumError) -> Self {
+        Self::other(error)
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::ChangeMembers;
+use openraft::rt::WatchReceiver;
 
 use super::choice::Change;
 use super::elections::Action;
@@ -96,17 +97,13 @@ fn report(news: Vec<(VoterKey, bool)>) {
 
 /// Takes over the state of raft, and publishes the leader.
 fn observe(shared: &Shared, now: Mono) {
-    let metrics = shared.raft.server_metrics();
-    let metrics = metrics.borrow();
-    if metrics.id != shared.key {
-        // Raft has not begun yet.
-        return;
-    }
+    let metrics = shared.raft.metrics();
+    let metrics = metrics.borrow_watched();
     let membership = metrics.membership_config.membership();
     let voters = membership.get_joint_config();
     let is_alone = membership.nodes().count() == 1;
     shared.is_alone.store(is_alone, Ordering::Relaxed);
-    let term = metrics.vote.leader_id.term;
+    let term = metrics.current_term;
     let mut guard = shared.state.lock();
     let state = &mut *guard;
     state
@@ -136,8 +133,8 @@ fn observe(shared: &Shared, now: Mono) {
 /// Collects what the leader knows about the voters.
 fn next_heartbeat(shared: &Shared, now: Mono) -> Heartbeat {
     let (committed_end, log_end) = (shared.machine.applied_end(), next_index(&shared.last()));
-    let term = shared.raft.server_metrics().borrow().vote.leader_id.term;
-    let matched = shared.raft.metrics().borrow().replication.clone();
+    let term = shared.raft.metrics().borrow_watched().current_term;
+    let matched = shared.raft.metrics().borrow_watched().replication.clone();
     let matched = matched.unwrap_or_default();
     let busy = shared.busy_disks();
     let mut guard = shared.state.lock();
@@ -257,7 +254,7 @@ async fn request_pre_votes(shared: &Shared) {
 async fn purge(shared: Arc<Shared>, snapshot: LogId) {
     let mut metrics = shared.raft.data_metrics();
     let is_known = metrics
-        .wait_for(|m| m.snapshot >= Some(snapshot))
+        .wait_until(|m| m.snapshot >= Some(snapshot))
         .await
         .is_ok();
     if is_known && let Some(last) = shared.store.purgeable(snapshot).await {

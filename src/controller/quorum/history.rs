@@ -129,13 +129,12 @@ impl Poll {
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
-
     use super::*;
+    use crate::quorum::raft::entry_id;
     use crate::quorum::testing::key;
 
     fn id(term: u64, index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(term, key(1)), index)
+        entry_id(term, key(1), index)
     }
 
     fn held(ends: [u64; 3]) -> Held {

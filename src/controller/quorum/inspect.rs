@@ -142,11 +142,10 @@ fn voters(membership: &Membership) -> Vec<Vec<VoterKey>> {
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
-
     use super::*;
     use crate::quorum::log::MetadataLog;
     use crate::quorum::raft::Entry;
+    use crate::quorum::raft::entry_id;
     use klamm_base::disk::RealDisk;
 
     #[test]
@@ -156,7 +155,7 @@ mod tests {
             id: 1,
             dir: uuid::Uuid::from_u128(9),
         };
-        let id = |index| LogId::new(CommittedLeaderId::new(3, leader), index);
+        let id = |index| entry_id(3, leader, index);
         let batch = Arc::new(RecordBatch {
             claim_epoch: 1,
             seq: 0,

@@ -8,22 +8,23 @@
 //! ([`space`](super::log::space)). Without any, writes wait until there is space again.
 
 use std::fmt::Debug;
+use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
+use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::Mutex;
 
 use super::disk_watch::DiskWatch;
 use super::error::QuorumError;
 use super::log::MetadataLog;
+use super::log::format::next_index;
 use super::log::space::{Room, is_full_disk};
-use super::raft::{Entry, LogId, Meta, StorageError, StorageIOError, Vote};
+use super::raft::{Entry, LogId, Meta, Vote, resumes_lead};
 use super::voter_files::VoterFiles;
-use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::tasks::blocking;
 
 /// Approximate size of the entries in one message to another member.
@@ -44,8 +45,6 @@ pub struct LogStore {
     disks: Arc<DiskWatch>,
     /// The newest vote, which may not be on the disk yet.
     vote: Arc<parking_lot::Mutex<Vote>>,
-    /// This handle sends entries to other members. The state machine will still need them.
-    is_for_others: bool,
 }
 
 struct Inner {
@@ -62,11 +61,8 @@ impl LogStore {
         disks: Arc<DiskWatch>,
     ) -> Self {
         let mut vote = files.vote();
-        // The disk may have been set back. A leader that continued its term would then write other
-        // entries under the ids of the lost ones.
-        if vote.leader_id.node_id == files.key()
-            && !is_alone.load(Ordering::Relaxed)
-            && !has_bug(Bug::LeadContinuesAfterStart)
+        // raft does the same with its own copy.
+        if vote.leader_id.node_id == files.key() && !resumes_lead(is_alone.load(Ordering::Relaxed))
         {
             vote.committed = false;
         }
@@ -76,7 +72,6 @@ impl LogStore {
             inner: Arc::new(Mutex::new(Inner { log, files })),
             unsnapshotted,
             is_alone,
-            is_for_others: false,
         }
     }
 
@@ -150,19 +145,16 @@ impl LogStore {
     }
 }
 
-fn write_error(error: QuorumError) -> StorageError {
-    StorageIOError::write_logs(error.any()).into()
-}
-
-fn read_error(error: QuorumError) -> StorageError {
-    StorageIOError::read_logs(error.any()).into()
-}
-
 impl RaftLogReader<Meta> for LogStore {
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(Some(self.vote()))
+    }
+
+    /// Reads entries for the state machine.
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> io::Result<Vec<Entry>> {
         let start = match range.start_bound() {
             Bound::Included(start) => *start,
             Bound::Excluded(start) => start + 1,
@@ -173,32 +165,20 @@ impl RaftLogReader<Meta> for LogStore {
             Bound::Excluded(end) => *end,
             Bound::Unbounded => u64::MAX,
         };
-        let mut inner = self.inner.lock().await;
-        let read = if self.is_for_others {
-            inner.log.read_some(start..end, u64::MAX)
-        } else {
-            inner.log.read(start..end)
-        };
-        read.map_err(read_error)
+        Ok(self.inner.lock().await.log.read(start..end)?)
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, StorageError> {
+    /// Reads entries for another member. The state machine may still need them.
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let inner = self.inner.lock().await;
-        inner
-            .log
-            .read_some(start..end, MESSAGE_BYTES)
-            .map_err(read_error)
+        Ok(inner.log.read_some(start..end, MESSAGE_BYTES)?)
     }
 }
 
 impl RaftLogStorage<Meta> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Meta>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<Meta>> {
         let inner = self.inner.lock().await;
         Ok(LogState {
             last_purged_log_id: inner.log.purged(),
@@ -207,13 +187,10 @@ impl RaftLogStorage<Meta> for LogStore {
     }
 
     async fn get_log_reader(&mut self) -> Self {
-        Self {
-            is_for_others: true,
-            ..self.clone()
-        }
+        self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
         *self.vote.lock() = vote;
         let saving = self.write(move |inner| match inner.files.save_vote(&vote) {
@@ -223,16 +200,10 @@ impl RaftLogStorage<Meta> for LogStore {
             }
             saved => saved,
         });
-        saving
-            .await
-            .map_err(|e| StorageIOError::write_vote(e.any()).into())
+        Ok(saving.await?)
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(Some(self.vote()))
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else {
             return Ok(());
         };
@@ -241,23 +212,19 @@ impl RaftLogStorage<Meta> for LogStore {
         match saving.await {
             // An old hint is as good.
             Err(error) if is_full_disk(&error) => Ok(()),
-            saved => saved.map_err(write_error),
+            saved => Ok(saved?),
         }
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let inner = self.inner.lock().await;
-        let hint = inner.files.read_committed().map_err(read_error)?;
+        let hint = inner.files.read_committed()?;
         // The hint is not synced. After a crash it may be ahead of a log that lost its
         // unacknowledged tail.
         Ok(hint.filter(|hint| Some(*hint) <= inner.log.last()))
     }
 
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<Meta>,
-    ) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Meta>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -267,23 +234,22 @@ impl RaftLogStorage<Meta> for LogStore {
             let written = inner.log.append(entries.to_vec())?;
             Ok(inner.files.joined().map(|()| written))
         });
-        let written = appending.await.flatten().map_err(write_error)?;
+        let written = appending.await.flatten()?;
         self.unsnapshotted.fetch_add(written, Ordering::Relaxed);
-        callback.log_io_completed(Ok(()));
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        self.on_disk(move |inner| inner.log.truncate(log_id.index))
-            .await
-            .map_err(write_error)
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let truncating = self.on_disk(move |inner| inner.log.truncate(next_index(&last)));
+        Ok(truncating.await?)
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         let purging = self.on_disk(move |inner| {
             inner.log.purge(log_id)?;
             inner.files.joined()
         });
-        purging.await.map_err(write_error)
+        Ok(purging.await?)
     }
 }

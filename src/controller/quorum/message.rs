@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 
 use super::entry::{
     self, read_held, read_log_id, read_voter, write_held, write_log_id, write_voter,
@@ -27,7 +27,7 @@ pub enum Request {
     /// New entries, or only the newest committed one.
     Append(AppendEntriesRequest<Meta>),
     Vote {
-        request: VoteRequest<VoterKey>,
+        request: VoteRequest<Meta>,
         /// The leader has asked the sender to take the lead.
         is_transfer: bool,
     },
@@ -94,8 +94,8 @@ pub struct PreVoteRequest {
 
 #[derive(Debug)]
 pub enum Response {
-    Appended(AppendEntriesResponse<VoterKey>),
-    Voted(VoteResponse<VoterKey>),
+    Appended(Appended),
+    Voted(VoteResponse<Meta>),
     /// The part is stored. After the last one, the snapshot is installed.
     SnapshotStored {
         vote: Vote,
@@ -111,6 +111,15 @@ pub enum Response {
         has_connected: Option<bool>,
     },
     Done,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Appended {
+    /// The member has all entries of the request on its disk.
+    Success,
+    /// The member lacks the entry before them.
+    Conflict,
+    HigherVote(Vote),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -162,7 +171,6 @@ const NEWS: u64 = 0;
 
 mod appended {
     pub const SUCCESS: u8 = 0;
-    pub const PARTLY: u8 = 1;
     pub const CONFLICT: u8 = 2;
     pub const HIGHER_VOTE: u8 = 3;
 }
@@ -275,10 +283,7 @@ impl Envelope<Request> {
                     })
                 }
                 kind::VOTE => Request::Vote {
-                    request: VoteRequest {
-                        vote: read_vote(r)?,
-                        last_log_id: r.option(read_log_id)?,
-                    },
+                    request: VoteRequest::new(read_vote(r)?, r.option(read_log_id)?),
                     is_transfer: r.bool()?,
                 },
                 kind::SNAPSHOT => Request::Snapshot(SnapshotPart {
@@ -329,13 +334,9 @@ impl Envelope<Response> {
             Response::Appended(response) => {
                 out.push(kind::APPEND);
                 match response {
-                    AppendEntriesResponse::Success => out.push(appended::SUCCESS),
-                    AppendEntriesResponse::PartialSuccess(last) => {
-                        out.push(appended::PARTLY);
-                        write_optional_id(&mut out, last.as_ref());
-                    }
-                    AppendEntriesResponse::Conflict => out.push(appended::CONFLICT),
-                    AppendEntriesResponse::HigherVote(vote) => {
+                    Appended::Success => out.push(appended::SUCCESS),
+                    Appended::Conflict => out.push(appended::CONFLICT),
+                    Appended::HigherVote(vote) => {
                         out.push(appended::HIGHER_VOTE);
                         write_vote(&mut out, vote);
                     }
@@ -394,12 +395,9 @@ impl Envelope<Response> {
         let message = |r: &mut WireReader<'_>| {
             Ok(match r.u8()? {
                 kind::APPEND => Response::Appended(match r.u8()? {
-                    appended::SUCCESS => AppendEntriesResponse::Success,
-                    appended::PARTLY => {
-                        AppendEntriesResponse::PartialSuccess(r.option(read_log_id)?)
-                    }
-                    appended::CONFLICT => AppendEntriesResponse::Conflict,
-                    appended::HIGHER_VOTE => AppendEntriesResponse::HigherVote(read_vote(r)?),
+                    appended::SUCCESS => Appended::Success,
+                    appended::CONFLICT => Appended::Conflict,
+                    appended::HIGHER_VOTE => Appended::HigherVote(read_vote(r)?),
                     other => return Err(DecodeError::UnknownType(u64::from(other))),
                 }),
                 kind::VOTE => Response::Voted(VoteResponse {

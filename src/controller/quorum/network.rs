@@ -12,18 +12,18 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use openraft::OptionalSend;
-use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use tokio::time::Instant;
 
 use super::disk_watch::DiskWatch;
 use super::error::QuorumError;
 use super::links::{Links, Undelivered};
-use super::message::{Envelope, Request, Response, SnapshotPart};
-use super::raft::{LogId, Meta, Snapshot, Vote, VoterKey, VoterNode};
+use super::message::{Appended, Envelope, Request, Response, SnapshotPart};
+use super::raft::{LogId, Meta, Snapshot, SnapshotFile, Vote, VoterKey, VoterNode};
 use super::timeouts::Timeouts;
 use klamm_base::disk::{Disk, OpenMode};
 use klamm_protocol::peer::Purpose;
@@ -33,7 +33,7 @@ pub const SNAPSHOT_PART: usize = 256 << 10;
 /// Pauses between attempts to reach a member: doubled each time, up to the longest one.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
-/// Longest time for a response to an append, on the slowest link. openraft waits a minute.
+/// Longest time for a response to an append, on the slowest link.
 const MAX_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Sends messages as one member.
@@ -111,7 +111,7 @@ pub struct Member {
     needed: Duration,
 }
 
-type RpcError = RPCError<VoterKey, VoterNode, RaftError<VoterKey>>;
+type Unreachable = openraft::errors::Unreachable<Meta>;
 
 fn unexpected(to: VoterKey) -> Unreachable {
     Unreachable::new(&Undelivered::Failed(format!(
@@ -187,23 +187,32 @@ impl Member {
     }
 }
 
-impl RaftNetwork<Meta> for Member {
+impl RaftNetworkV2<Meta> for Member {
+    type SnapshotData = SnapshotFile;
+
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Meta>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<VoterKey>, RpcError> {
-        match self.ask(Request::Append(rpc)).await? {
-            Response::Appended(response) => Ok(response),
+    ) -> Result<AppendResult<Meta>, RPCError<Meta>> {
+        let (previous, last) = (rpc.prev_log_id, rpc.last_log_id());
+        match (self.ask(Request::Append(rpc)).await?, previous) {
+            (Response::Appended(Appended::Success), _) => Ok(Ok(last)),
+            (Response::Appended(Appended::Conflict), Some(log_id)) => {
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            (Response::Appended(Appended::HigherVote(vote)), _) => {
+                Ok(Err(AppendError::HigherVote(vote)))
+            }
             _ => Err(unexpected(self.to).into()),
         }
     }
 
     async fn vote(
         &mut self,
-        request: VoteRequest<VoterKey>,
+        request: VoteRequest<Meta>,
         _option: RPCOption,
-    ) -> Result<VoteResponse<VoterKey>, RpcError> {
+    ) -> Result<VoteResponse<Meta>, RPCError<Meta>> {
         let transferred = self.transferred.load(Ordering::Relaxed);
         let message = Request::Vote {
             is_transfer: request.vote.leader_id.term == transferred,
@@ -221,8 +230,11 @@ impl RaftNetwork<Meta> for Member {
         snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
-    ) -> Result<SnapshotResponse<VoterKey>, StreamingError<Meta, Fatal<VoterKey>>> {
-        let last = snapshot.meta.last_log_id.unwrap_or_default();
+    ) -> Result<SnapshotResponse<Meta>, StreamingError<Meta>> {
+        let last = snapshot
+            .meta
+            .last_log_id
+            .expect("raft sends a snapshot only in place of purged entries");
         let sending = pin!(self.send_snapshot(vote, last, &snapshot.snapshot.path));
         match select(sending, pin!(cancel)).await {
             Either::Left((sent, _)) => Ok(SnapshotResponse::new(sent?)),
@@ -230,10 +242,10 @@ impl RaftNetwork<Meta> for Member {
         }
     }
 
-    fn backoff(&self) -> Backoff {
+    fn backoff(&self) -> Option<Backoff> {
         let pauses = std::iter::successors(Some(FIRST_PAUSE), |pause| {
             Some((*pause * 2).min(LONGEST_PAUSE))
         });
-        Backoff::new(pauses)
+        Some(Backoff::new(pauses))
     }
 }

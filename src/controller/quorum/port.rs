@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::ChangeMembers;
+use openraft::rt::WatchReceiver;
 use tokio::sync::watch;
 
 use super::answering::PROBE;
@@ -13,7 +14,7 @@ use super::elections::is_majority;
 use super::error::QuorumError;
 use super::members::{Rules, Watch};
 use super::message::{Envelope, Request};
-use super::raft::{VoterKey, VoterNode};
+use super::raft::{Meta, VoterKey};
 use super::shared::Shared;
 use klamm_base::ids::BrokerId;
 use klamm_network::peer::Probe;
@@ -168,17 +169,17 @@ impl QuorumPort {
         shared.leave(true);
         let handing = async {
             let mut metrics = shared.raft.metrics();
-            let has_everything = |m: &openraft::RaftMetrics<VoterKey, VoterNode>| {
+            let has_everything = |m: &openraft::RaftMetrics<Meta>| {
                 let matched = m.replication.as_ref().and_then(|r| *r.get(&successor)?);
                 matched.map(|id| id.index) >= m.last_log_index
             };
-            let _ = metrics.wait_for(has_everything).await;
+            let _ = metrics.wait_until(has_everything).await;
             if let Err(error) = shared.sender.send(successor, Request::TakeLead).await {
                 tracing::debug!(%error, "the next leader of the metadata quorum did not answer");
             }
             let own = shared.key;
             let _ = metrics
-                .wait_for(|m| m.current_leader.is_some_and(|leader| leader != own))
+                .wait_until(|m| m.current_leader.is_some_and(|leader| leader != own))
                 .await;
         };
         if tokio::time::timeout(TRANSFER_TIMEOUT, handing)

@@ -1,13 +1,19 @@
 //! The types that parametrize openraft, and its configuration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use openraft::type_config::alias::{
+    DefaultEntryOf, LeaderIdOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf, VoteOf,
+};
+use openraft::vote::RaftLeaderId;
 use uuid::Uuid;
 
 use super::runtime::Runtime;
+use super::state_machine::StateMachine;
+use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{Applied, Endpoint, RecordBatch, uuid64};
 use klamm_network::connection::Address;
@@ -68,35 +74,61 @@ openraft::declare_raft_types!(
         R = Applied,
         NodeId = VoterKey,
         Node = VoterNode,
-        SnapshotData = SnapshotFile,
         AsyncRuntime = Runtime,
 );
 
-pub type Entry = openraft::Entry<Meta>;
-pub type LogId = openraft::LogId<VoterKey>;
-pub type Vote = openraft::Vote<VoterKey>;
+pub type Raft = openraft::Raft<Meta, StateMachine>;
+pub type Entry = DefaultEntryOf<Meta>;
+pub type LogId = LogIdOf<Meta>;
+pub type Vote = VoteOf<Meta>;
 pub type Membership = openraft::Membership<VoterKey, VoterNode>;
-pub type StoredMembership = openraft::StoredMembership<VoterKey, VoterNode>;
-pub type SnapshotMeta = openraft::SnapshotMeta<VoterKey, VoterNode>;
-pub type Snapshot = openraft::Snapshot<Meta>;
-pub type StorageError = openraft::StorageError<VoterKey>;
-pub type StorageIOError = openraft::StorageIOError<VoterKey>;
+pub type StoredMembership = StoredMembershipOf<Meta>;
+pub type SnapshotMeta = SnapshotMetaOf<Meta>;
+pub type Snapshot = SnapshotOf<Meta, SnapshotFile>;
+
+/// The id of the entry that `leader` has written in `term`.
+pub fn entry_id(term: u64, leader: VoterKey, index: u64) -> LogId {
+    LogId::new(LeaderIdOf::<Meta>::new(term, leader), index)
+}
+
+/// The vote of a node that has never voted. It is lower than all others.
+pub fn no_vote() -> Vote {
+    Vote::new(0, VoterKey::default())
+}
+
+/// The members of a quorum that has one voter.
+pub fn sole_voter(voter: VoterKey, nodes: BTreeMap<VoterKey, VoterNode>) -> Membership {
+    Membership::new(vec![BTreeSet::from([voter])], nodes).expect("the voter is one of the nodes")
+}
+
+/// Whether a former leader campaigns for the next term as soon as it starts. Among other members it must
+/// not: its disk may have been set back, and it would write other entries under the ids of the lost ones.
+pub fn resumes_lead(is_alone: bool) -> bool {
+    is_alone || has_bug(Bug::LeadContinuesAfterStart)
+}
 
 /// openraft's timing and log policy.
 ///
 /// openraft's own timers are as good as off, so that an idle node sleeps: `heartbeat.rs` sends
-/// heartbeats and starts elections. It also decides when a voter may vote, so openraft's lease is
-/// as short as possible. Snapshots and purges are triggered by size and age, not by number of
-/// entries.
-pub fn config(cluster: &str) -> openraft::Config {
+/// heartbeats and starts elections. A leader of openraft rejects writes once its lease, the longest
+/// election timeout, has run out. So that lease is much longer than klamm's own (`lead.rs`), and
+/// votes bypass it (`Shared::cast_vote`).
+pub fn config(cluster: &str, is_alone: bool) -> openraft::Config {
+    const MINUTE_MS: u64 = 60_000;
+    const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
     openraft::Config {
         cluster_name: cluster.to_owned(),
-        heartbeat_interval: 60_000,
-        election_timeout_min: 1,
-        election_timeout_max: 2,
+        heartbeat_interval: MINUTE_MS,
+        election_timeout_min: DAY_MS,
+        election_timeout_max: 2 * DAY_MS,
         enable_elect: false,
+        enable_leader_restore: Some(resumes_lead(is_alone)),
+        // A leader hands over before it loses its vote.
+        removed_leader_step_down: openraft::StepDownPolicy::Never,
+        // A disk may be set back. `history.rs` decides whether that is safe.
+        allow_log_reversion: Some(true),
+        // Snapshots are triggered by size and age, and `heartbeat.rs` purges the log.
         snapshot_policy: openraft::SnapshotPolicy::Never,
-        // `heartbeat.rs` purges the log.
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Default::default()
     }

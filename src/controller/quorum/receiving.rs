@@ -5,12 +5,12 @@
 use std::io::IoSlice;
 use std::sync::Arc;
 
-use openraft::Raft;
+use openraft::rt::WatchReceiver;
 use tokio::sync::Mutex;
 
 use super::error::{QuorumError, stopped};
 use super::message::SnapshotPart;
-use super::raft::{LogId, Meta, Snapshot, Vote};
+use super::raft::{LogId, Raft, Snapshot, Vote};
 use super::snapshot_file::SnapshotDir;
 use klamm_base::disk::{DiskFile, OpenMode};
 use klamm_base::tasks::blocking;
@@ -31,12 +31,12 @@ impl Receiving {
     /// Stores a part; after the last one, installs the snapshot. Returns the vote of this node.
     pub async fn take(
         &self,
-        raft: &Raft<Meta>,
+        raft: &Raft,
         snapshots: &SnapshotDir,
         part: SnapshotPart,
     ) -> Result<Vote, QuorumError> {
         let mut transfer = self.transfer.clone().lock_owned().await;
-        let (vote, own) = (part.vote, raft.metrics().borrow().vote);
+        let (vote, own) = (part.vote, raft.metrics().borrow_watched().vote);
         if own > vote {
             return Ok(own);
         }
@@ -98,6 +98,6 @@ fn store(
     let file = snapshots.publish(&path, &part.last)?;
     Ok(Some(Snapshot {
         meta,
-        snapshot: Box::new(file),
+        snapshot: file,
     }))
 }

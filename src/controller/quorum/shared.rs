@@ -1,13 +1,15 @@
 //! The state of the quorum that all its tasks share.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::raft::VoteRequest;
-use openraft::{ChangeMembers, Raft};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::raft::{VoteRequest, VoteResponse};
+use openraft::rt::WatchReceiver;
+use openraft::{ChangeMembers, ReadPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 use uuid::Uuid;
@@ -22,7 +24,7 @@ use super::log_store::LogStore;
 use super::members::{MemberView, Watch};
 use super::message::Witness;
 use super::network::Sender;
-use super::raft::{Held, LogId, Membership, Meta, Vote, VoterKey, VoterNode};
+use super::raft::{Held, LogId, Membership, Meta, Raft, Vote, VoterKey, VoterNode};
 use super::reachability::Reachability;
 use super::receiving::Receiving;
 use super::state_machine::StateMachine;
@@ -40,13 +42,15 @@ const CAUGHT_UP: u64 = 100;
 const FIRST_HEARTBEATS: u8 = 3;
 /// Most terms that a node skips before its first election.
 const SKIPPED_TERMS: u128 = 1 << 16;
-/// Raft rejects all votes for a moment after a message of the leader.
+/// Raft rejects a vote if its own has changed a moment before.
 const SKIP_ATTEMPTS: usize = 10;
 const SKIP_PAUSE: Duration = Duration::from_millis(3);
+/// Time until a leader asks a majority again whether it leads.
+const CONFIRM_AGAIN: Duration = Duration::from_millis(20);
 
 pub(super) struct Shared {
     pub key: VoterKey,
-    pub raft: Raft<Meta>,
+    pub raft: Raft,
     pub machine: StateMachine,
     pub store: LogStore,
     /// This node is the only member.
@@ -173,7 +177,7 @@ impl Shared {
     pub async fn has_others(&self) {
         let mut metrics = self.raft.server_metrics();
         let has_others =
-            metrics.wait_for(|m| m.membership_config.membership().nodes().count() != 1);
+            metrics.wait_until(|m| m.membership_config.membership().nodes().count() != 1);
         let _ = has_others.await;
     }
 
@@ -199,9 +203,20 @@ impl Shared {
             let term = self.store.vote().leader_id.term + 1;
             self.transferred.store(term, Ordering::Relaxed);
         }
-        // An error means that raft is stopping.
-        let _ = self.raft.trigger().elect().await;
+        // If raft has missed the end of its lead, it does not campaign. The answers to a heartbeat
+        // tell it. An error means that raft is stopping.
+        let _ = self.raft.trigger().heartbeat().await;
+        let _ = self.raft.trigger().elect(false).await;
         self.changed.notify_one();
+    }
+
+    /// Lets raft vote, whatever its lease says. The caller has checked klamm's own lease.
+    pub async fn cast_vote(
+        &self,
+        mut request: VoteRequest<Meta>,
+    ) -> Result<VoteResponse<Meta>, QuorumError> {
+        request.leadership_transfer_from = Some(self.store.vote());
+        self.raft.vote(request).await.map_err(stopped)
     }
 
     /// Whether this node has voted for another one since it decided to campaign. A higher term would
@@ -225,7 +240,7 @@ impl Shared {
                 return false;
             }
             let vote = Vote::new(vote.leader_id.term + skipped, self.key);
-            match self.raft.vote(VoteRequest::new(vote, self.last())).await {
+            match self.cast_vote(VoteRequest::new(vote, self.last())).await {
                 Ok(answer) if !answer.vote_granted => tokio::time::sleep(SKIP_PAUSE).await,
                 answer => return answer.is_ok(),
             }
@@ -247,7 +262,7 @@ impl Shared {
     /// The voter that should lead next, if this node leads: an answering and reachable one with a
     /// working disk and the longest log.
     pub fn successor(&self) -> Option<(VoterKey, DiskState)> {
-        let replication = self.raft.metrics().borrow().replication.clone()?;
+        let replication = self.raft.metrics().borrow_watched().replication.clone()?;
         let (state, now) = (self.state.lock(), self.clock.mono());
         let lead = state.lead.as_ref()?;
         let voters = state.elections.voters().iter().flatten();
@@ -261,7 +276,7 @@ impl Shared {
 
     /// The last entry of this node's log.
     pub fn last(&self) -> Option<LogId> {
-        self.raft.data_metrics().borrow().last_log
+        self.raft.data_metrics().borrow_watched().last_log
     }
 
     pub fn membership(&self) -> Membership {
@@ -277,7 +292,7 @@ impl Shared {
         let stored = self
             .raft
             .server_metrics()
-            .borrow()
+            .borrow_watched()
             .membership_config
             .clone();
         read(stored.membership())
@@ -287,7 +302,7 @@ impl Shared {
     pub fn members(&self) -> BTreeMap<VoterKey, MemberView> {
         let now = self.clock.mono();
         let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         let state = self.state.lock();
         let view = |key: &VoterKey| {
             let matched = metrics.replication.as_ref().and_then(|r| *r.get(key)?);
@@ -319,9 +334,13 @@ impl Shared {
                 match self.raft.change_membership(change.clone(), true).await {
                     Ok(_) => return Ok(()),
                     Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
-                        ChangeMembershipError::InProgress(_),
+                        ChangeMembershipError::InProgress(_)
+                        | ChangeMembershipError::UncommittedLeaderLog(_),
                     ))) => tokio::time::sleep(Duration::from_millis(20)).await,
-                    Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {
+                    Err(RaftError::APIError(
+                        ClientWriteError::ForwardToLeader(_)
+                        | ClientWriteError::LogEntryDiscarded(_),
+                    )) => {
                         return Err(self.not_leader());
                     }
                     Err(RaftError::APIError(error)) => {
@@ -362,7 +381,22 @@ impl Shared {
         if has_lease {
             return Ok(());
         }
-        match self.while_leading(self.raft.ensure_linearizable()).await {
+        self.read_index().await
+    }
+
+    /// Waits until a majority confirms that this node leads, and it has applied all committed entries.
+    pub async fn read_index(&self) -> Result<(), QuorumError> {
+        let confirming = async {
+            let mut read = pin!(self.raft.ensure_linearizable(ReadPolicy::ReadIndex));
+            loop {
+                match tokio::time::timeout(CONFIRM_AGAIN, &mut read).await {
+                    Ok(read) => return read,
+                    // raft does not repeat a heartbeat that was lost.
+                    Err(_) => _ = self.raft.trigger().heartbeat().await,
+                }
+            }
+        };
+        match self.while_leading(confirming).await {
             Some(Ok(_)) => Ok(()),
             Some(Err(RaftError::Fatal(fatal))) => Err(stopped(fatal)),
             Some(Err(RaftError::APIError(_))) | None => Err(self.not_leader()),
@@ -377,10 +411,10 @@ impl Shared {
 
     /// Why this node does not lead: another one does, or raft has failed.
     pub fn not_leader(&self) -> QuorumError {
-        if let Err(fatal) = &self.raft.metrics().borrow().running_state {
+        if let Err(fatal) = &self.raft.metrics().borrow_watched().running_state {
             return stopped(fatal);
         }
-        let leader = self.raft.server_metrics().borrow().current_leader;
+        let leader = self.raft.server_metrics().borrow_watched().current_leader;
         QuorumError::NotLeader {
             leader: leader.filter(|leader| *leader != self.key),
         }

@@ -182,7 +182,6 @@ pub fn meta(last: LogId, membership: StoredMembership) -> SnapshotMeta {
     SnapshotMeta {
         last_log_id: Some(last),
         last_membership: membership,
-        snapshot_id: format!("{}-{}", last.index, last.leader_id.term),
     }
 }
 

@@ -6,10 +6,12 @@
 //! - a snapshot is written from a clone of the image, so entries are applied meanwhile
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use openraft::storage::RaftStateMachine;
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
@@ -18,8 +20,8 @@ use super::error::QuorumError;
 use super::log::format::next_index as end_of;
 use super::log::space::is_full_disk;
 use super::raft::{
-    Entry, LogId, Membership, Meta, Snapshot, SnapshotFile, SnapshotMeta, StorageError,
-    StorageIOError, StoredMembership, VoterKey,
+    Entry, LogId, Membership, Meta, Snapshot, SnapshotFile, SnapshotMeta, StoredMembership,
+    VoterKey,
 };
 use super::snapshot_file::{self, SnapshotDir};
 use klamm_base::metadata::{Applied, MetadataDelta, MetadataImage};
@@ -220,53 +222,47 @@ impl State {
 }
 
 impl RaftStateMachine<Meta> for StateMachine {
+    type SnapshotData = SnapshotFile;
     type SnapshotBuilder = Self;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let state = self.state.lock();
         Ok((state.last_applied, state.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Applied>, StorageError>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<Meta>>> + Unpin + OptionalSend,
     {
+        let entries: Vec<EntryResponder<Meta>> = entries.try_collect().await?;
         let mut state = self.state.lock();
         let mut delta = MetadataDelta::default();
-        let mut results = Vec::new();
-        for entry in entries {
-            let applied = state
-                .apply(&entry, &mut delta)
-                .map_err(|e| StorageIOError::apply(entry.log_id, e.any()))?;
-            results.push(applied);
+        let mut responses = Vec::new();
+        for (entry, responder) in entries {
+            let applied = state.apply(&entry, &mut delta)?;
+            responses.extend(responder.map(|responder| (responder, applied)));
         }
         state.publish_change(delta);
         *self.applied.lock() = state.last_applied;
-        Ok(results)
+        for (responder, applied) in responses {
+            responder.send(applied);
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotFile>, StorageError> {
-        Ok(Box::new(SnapshotFile {
-            path: self.snapshots.receiving(),
-        }))
-    }
-
     async fn install_snapshot(
         &mut self,
-        meta: &SnapshotMeta,
-        snapshot: Box<SnapshotFile>,
-    ) -> Result<(), StorageError> {
-        let failed =
-            |e: QuorumError| StorageIOError::write_snapshot(Some(meta.signature()), e.any());
+        _meta: &SnapshotMeta,
+        snapshot: SnapshotFile,
+    ) -> io::Result<()> {
         let snapshots = self.snapshots.clone();
-        let file = SnapshotFile::clone(&snapshot);
+        let file = snapshot.clone();
         let reading = blocking(move || snapshots.read(&snapshot.path));
-        let (found, image) = reading.await.map_err(failed)?;
+        let (found, image) = reading.await?;
         let Some(last) = found.last_log_id else {
             return Ok(());
         };
@@ -282,17 +278,19 @@ impl RaftStateMachine<Meta> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let state = self.state.lock();
         Ok(state.snapshot.as_ref().map(|(meta, file)| Snapshot {
             meta: meta.clone(),
-            snapshot: Box::new(file.clone()),
+            snapshot: file.clone(),
         }))
     }
 }
 
 impl RaftSnapshotBuilder<Meta> for StateMachine {
-    async fn build_snapshot(&mut self) -> Result<Snapshot, StorageError> {
+    type SnapshotData = SnapshotFile;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (last, membership, image) = {
             let state = self.state.lock();
             self.unsnapshotted.store(0, Ordering::Relaxed);
@@ -312,7 +310,6 @@ impl RaftSnapshotBuilder<Meta> for StateMachine {
                 snapshots.write(&last, &membership, &image)
             }
         };
-        let failed = |e: &QuorumError| StorageIOError::write_snapshot(None, e.any());
         let file = match blocking(write).await {
             // raft would not survive an error. It ignores a snapshot that it already has, and the log
             // stays as it is until the next one.
@@ -326,10 +323,10 @@ impl RaftSnapshotBuilder<Meta> for StateMachine {
                 });
                 return Ok(Snapshot {
                     meta,
-                    snapshot: Box::new(file),
+                    snapshot: file,
                 });
             }
-            written => written.map_err(|e| failed(&e))?,
+            written => written?,
         };
         let meta = snapshot_file::meta(last, membership);
         {
@@ -342,7 +339,7 @@ impl RaftSnapshotBuilder<Meta> for StateMachine {
         self.snapshotted.notify_one();
         Ok(Snapshot {
             meta,
-            snapshot: Box::new(file),
+            snapshot: file,
         })
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::entry::{self, read_log_id, read_voter, write_log_id, write_voter};
 use super::error::QuorumError;
-use super::raft::{Held, LogId, Vote, VoterKey};
+use super::raft::{Held, LogId, Vote, VoterKey, no_vote};
 use klamm_base::disk::{Disk, DiskFile, OpenMode};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{DecodeError, WireReader, WireWriter};
@@ -85,7 +85,7 @@ impl VoterFiles {
             disk,
             dir: dir.to_owned(),
             key,
-            vote: Vote::default(),
+            vote: no_vote(),
             committed: None,
             is_joining: false,
         };
@@ -103,7 +103,7 @@ impl VoterFiles {
         let path = dir.join(JOINING);
         disk.replace(&path, b"")
             .map_err(QuorumError::io("create", &path))?;
-        let mut files = Self::create(disk, dir, key, Vote::default())?;
+        let mut files = Self::create(disk, dir, key, no_vote())?;
         files.is_joining = true;
         Ok(files)
     }
@@ -244,10 +244,10 @@ fn decode(body: &[u8]) -> Result<(VoterKey, Vote), DecodeError> {
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
     use uuid::Uuid;
 
     use super::*;
+    use crate::quorum::raft::entry_id;
     use klamm_base::disk::RealDisk;
 
     const KEY: VoterKey = VoterKey {
@@ -313,7 +313,7 @@ mod tests {
     fn torn_committed_file_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let mut files = create(dir.path());
-        let id = |index| LogId::new(CommittedLeaderId::new(1, VoterKey::default()), index);
+        let id = |index| entry_id(1, VoterKey::default(), index);
         for index in [1, 1 << 40, 2] {
             files.save_committed(&id(index)).unwrap();
             assert_eq!(files.read_committed().unwrap(), Some(id(index)));

@@ -17,7 +17,7 @@ use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use openraft::entry::RaftPayload;
+use openraft::entry::RaftEntry;
 
 use self::format::{HEADER_LEN, a_later_append_follows, header, next_index, scan, write_frame};
 use self::space::{RESERVE, Room, is_full, is_full_disk, reserve};

@@ -3,11 +3,11 @@
 
 use std::io;
 
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::EntryPayload;
 use uuid::Uuid;
 
 use super::*;
-use crate::quorum::raft::VoterKey;
+use crate::quorum::raft::{VoterKey, entry_id};
 use klamm_base::disk::simulated::{Crash, Operation, SimulatedDisk};
 use klamm_base::metadata::{MetadataRecord, RecordBatch};
 
@@ -16,14 +16,12 @@ fn dir() -> PathBuf {
 }
 
 fn id(index: u64) -> LogId {
-    LogId::new(
-        CommittedLeaderId::new(
-            3,
-            VoterKey {
-                id: 1,
-                dir: Uuid::from_u128(7),
-            },
-        ),
+    entry_id(
+        3,
+        VoterKey {
+            id: 1,
+            dir: Uuid::from_u128(7),
+        },
         index,
     )
 }

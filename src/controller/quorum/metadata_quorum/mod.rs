@@ -1,14 +1,15 @@
 //! The quorum's interface for the controller: claim leadership, propose batches, read the image,
 //! follow its changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use openraft::error::{ClientWriteError, RaftError};
-use openraft::{CommittedLeaderId, EntryPayload, Raft};
+use openraft::EntryPayload;
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::rt::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 use uuid::Uuid;
@@ -25,7 +26,7 @@ use crate::quorum::members::Members;
 use crate::quorum::network::{Network, Sender};
 use crate::quorum::port::QuorumPort;
 use crate::quorum::probing::{probe_log_dir, probe_metadata};
-use crate::quorum::raft::{self, Entry, LogId, Membership, Vote, VoterKey, VoterNode};
+use crate::quorum::raft::{self, Entry, Raft, Vote, VoterKey, VoterNode, entry_id};
 use crate::quorum::receiving::Receiving;
 use crate::quorum::shared::{Shared, State};
 use crate::quorum::snapshot_file::SnapshotDir;
@@ -42,7 +43,7 @@ use klamm_network::peer::Peers;
 
 mod opening;
 
-/// Time until a leader asks a majority again whether it leads.
+/// Time until a node that raft has not confirmed as leader looks again.
 const RETRY: Duration = Duration::from_millis(20);
 
 #[derive(Clone)]
@@ -165,6 +166,7 @@ impl MetadataQuorum {
         // of the node.
         let clock = Clock::system();
         let disks = Arc::new(DiskWatch::new(clock.clone(), options.disk_timeout));
+        let config = Arc::new(raft::config("klamm", is_alone));
         let is_alone = Arc::new(AtomicBool::new(is_alone));
         let store = LogStore::new(
             log,
@@ -185,12 +187,11 @@ impl MetadataQuorum {
             disks: disks.clone(),
             transferred: transferred.clone(),
         };
-        let config = Arc::new(raft::config("klamm"));
         let raft = Raft::new(key, config, network, store.clone(), machine.clone())
             .await
             .map_err(stopped)?;
         // Before its first step, raft reports no members and an empty log.
-        let _ = raft.server_metrics().wait_for(|m| m.id == key).await;
+        raft.with_raft_state(|_| ()).await.map_err(stopped)?;
         let shared = Arc::new(Shared {
             key,
             raft,
@@ -275,12 +276,10 @@ impl MetadataQuorum {
                 _ = leaders.wait_for(|leader| *leader == own) => {}
                 () = self.shared.raft_stopped() => return Err(self.shared.not_leader()),
             }
-            let confirming = self.shared.raft.ensure_linearizable();
-            match self.shared.while_leading(confirming).await {
-                Some(Ok(_)) => return Ok(self.image()),
-                Some(Err(RaftError::Fatal(fatal))) => return Err(stopped(fatal)),
-                Some(Err(RaftError::APIError(_))) => tokio::time::sleep(RETRY).await,
-                None => {}
+            match self.shared.read_index().await {
+                Ok(()) => return Ok(self.image()),
+                Err(QuorumError::NotLeader { .. }) => tokio::time::sleep(RETRY).await,
+                Err(error) => return Err(error),
             }
         }
     }
@@ -294,9 +293,10 @@ impl MetadataQuorum {
         let writing = self.shared.raft.client_write(Arc::new(batch));
         match self.shared.while_leading(writing).await {
             Some(Ok(response)) => Ok(response.data),
-            Some(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) | None => {
-                Err(self.shared.not_leader())
-            }
+            Some(Err(RaftError::APIError(
+                ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_),
+            )))
+            | None => Err(self.shared.not_leader()),
             Some(Err(error)) => Err(stopped(error)),
         }
     }
@@ -323,7 +323,11 @@ impl MetadataQuorum {
     pub async fn next_applied(&self) {
         let before = self.shared.machine.applied();
         let mut metrics = self.shared.raft.data_metrics();
-        if metrics.wait_for(|m| m.last_applied > before).await.is_err() {
+        if metrics
+            .wait_until(|m| m.last_applied > before)
+            .await
+            .is_err()
+        {
             // `lead` reports that raft has stopped.
             std::future::pending::<()>().await;
         }
@@ -338,7 +342,7 @@ impl MetadataQuorum {
 
     pub fn describe(&self) -> QuorumDescription {
         let shared = &self.shared;
-        let metrics = shared.raft.metrics().borrow().clone();
+        let metrics = shared.raft.metrics().borrow_watched().clone();
         let next = |index: Option<u64>| index.map_or(0, |i| i as i64 + 1);
         let membership = metrics.membership_config.membership();
         let node = |key| (key, membership.get_node(&key).cloned().unwrap_or_default());
@@ -404,8 +408,8 @@ async fn keep_watch(shared: Arc<Shared>, disk: Arc<dyn Disk>, options: QuorumOpt
     }
 }
 
-/// Prepares an empty directory. For the only voter of a new cluster, the files are as if raft had
-/// elected it, but need four syncs instead of ten.
+/// Prepares an empty directory. For the only voter of a new cluster, the files are as if it had
+/// led before, so raft elects it at once.
 fn format(
     disk: Arc<dyn Disk>,
     options: &QuorumOptions,
@@ -433,17 +437,14 @@ fn format(
         id: options.node_id,
         dir: uuid64::random(),
     };
-    let sole = Membership::new(
-        vec![BTreeSet::from([key])],
-        BTreeMap::from([(key, options.node.clone())]),
-    );
+    let sole = raft::sole_voter(key, BTreeMap::from([(key, options.node.clone())]));
     log.append(vec![
         Entry {
-            log_id: LogId::default(),
+            log_id: entry_id(0, VoterKey::default(), 0),
             payload: EntryPayload::Membership(sole),
         },
         Entry {
-            log_id: LogId::new(CommittedLeaderId::new(1, key), 1),
+            log_id: entry_id(1, key, 1),
             payload: EntryPayload::Blank,
         },
     ])?;

@@ -3,12 +3,11 @@
 //! It writes the node as the last one of the original cluster, and then recovers it as a new cluster. So both
 //! kinds of backups get the same safeguards.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use openraft::CommittedLeaderId;
 use uuid::Uuid;
 
 use super::error::{RecoveryError, refused};
@@ -16,7 +15,7 @@ use super::node::METADATA_DIR;
 use super::plan::rebuilt;
 use super::{Recovery, RecoveryOptions, remove};
 use crate::quorum::error::QuorumError;
-use crate::quorum::raft::{LogId, Membership, StoredMembership, Vote, VoterKey, VoterNode};
+use crate::quorum::raft::{StoredMembership, Vote, VoterKey, VoterNode, entry_id, sole_voter};
 use crate::quorum::snapshot_file::SnapshotDir;
 use crate::quorum::voter_files::{RECOVERING, VoterFiles};
 use klamm_base::disk::Disk;
@@ -117,14 +116,8 @@ pub fn finish(
         id: node.id,
         dir: node.directory,
     };
-    let last = LogId::new(
-        CommittedLeaderId::new(1, key),
-        backup.offset().max(0) as u64,
-    );
-    let members = Membership::new(
-        vec![BTreeSet::from([key])],
-        BTreeMap::from([(key, VoterNode::default())]),
-    );
+    let last = entry_id(1, key, backup.offset().max(0) as u64);
+    let members = sole_voter(key, BTreeMap::from([(key, VoterNode::default())]));
     let snapshots = SnapshotDir {
         disk: disk.clone(),
         dir: metadata_dir(dir),

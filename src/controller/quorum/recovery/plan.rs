@@ -5,8 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use openraft::CommittedLeaderId;
-
 use super::error::{RecoveryError, refused};
 use super::node::StoppedNode;
 use super::replicas::FoundLog;
@@ -14,7 +12,9 @@ use super::report::{LogReport, NodeReport, Outcome, PartitionReport, Report};
 use crate::quorum::elections::is_majority;
 use crate::quorum::history::next_generation;
 use crate::quorum::log::format::next_index;
-use crate::quorum::raft::{LogId, Membership, StoredMembership, Vote, VoterKey, VoterNode};
+use crate::quorum::raft::{
+    LogId, Membership, StoredMembership, Vote, VoterKey, VoterNode, entry_id, sole_voter,
+};
 use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER, TopicPartition};
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::metadata::snapshot::{self, LoadError, SnapshotHeader, SnapshotLoader};
@@ -77,7 +77,7 @@ impl Plan {
         let ends = nodes.iter();
         let ends = ends.map(|it| it.known_end.max(next_index(&it.metadata.last)));
         let end = ends.max().unwrap_or(0);
-        let last = LogId::new(CommittedLeaderId::new(term, voter), end + SKIPPED_OFFSETS);
+        let last = entry_id(term, voter, end + SKIPPED_OFFSETS);
         let mut image = survivors.image(&cluster_id)?;
         image.skip_to(last.index as i64);
         Ok(Self {
@@ -196,7 +196,7 @@ impl<'a> Survivors<'a> {
             (key, known.cloned().unwrap_or_default())
         };
         let nodes: BTreeMap<VoterKey, VoterNode> = keys.map(node).collect();
-        Membership::new(vec![BTreeSet::from([self.given[0].key])], nodes)
+        sole_voter(self.given[0].key, nodes)
     }
 
     fn image(&self, cluster_id: &str) -> Result<MetadataImage, LoadError> {

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::EntryPayload;
 use uuid::Uuid;
 
 use super::*;
 use crate::quorum::log::MetadataLog;
-use crate::quorum::raft::{Entry, LogId, Membership, Vote};
+use crate::quorum::raft::{Entry, Membership, Vote, entry_id};
 use crate::quorum::testing::key;
 use crate::quorum::{MetadataQuorum, QuorumOptions, Start, VoterNode};
 use klamm_base::disk::simulated::{Crash, SimulatedDisk};
@@ -69,14 +69,15 @@ fn write_node_of(voters: &[BrokerId], disk: &SimulatedDisk, node: BrokerId, blan
     let members = Membership::new(
         vec![voters.iter().copied().map(key).collect()],
         BTreeMap::from([1, 2, 3, 4, 5].map(|id| (key(id), at.clone()))),
-    );
+    )
+    .unwrap();
     let mut payloads = vec![
         EntryPayload::Membership(members),
         EntryPayload::Normal(Arc::new(batch)),
     ];
     payloads.extend((0..blanks).map(|_| EntryPayload::Blank));
     let entries = (0..).zip(payloads).map(|(index, payload)| Entry {
-        log_id: LogId::new(CommittedLeaderId::new(4, key(2)), index),
+        log_id: entry_id(4, key(2), index),
         payload,
     });
     let (shared, metadata) = (Arc::new(disk.clone()), dir(node).join("metadata"));

@@ -3,6 +3,7 @@
 use super::*;
 use crate::quorum::VoterKey;
 use crate::quorum::message::{Envelope, Heartbeat, Request};
+use openraft::rt::WatchReceiver;
 
 #[test]
 fn second_member_follows_and_the_third_makes_three_voters() {
@@ -60,7 +61,7 @@ fn new_member_gets_a_snapshot() {
         }
         let purged = |cluster: &Cluster| {
             let port = cluster.nodes[&1].port();
-            port.shared.raft.metrics().borrow().purged
+            port.shared.raft.metrics().borrow_watched().purged
         };
         until("the log begins with a snapshot", || purged(&cluster)).await;
         cluster.join(2).await;

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
-use openraft::{CommittedLeaderId, EntryPayload};
+use openraft::EntryPayload;
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 
 use crate::quorum::health::{DiskState, Trouble};
 use crate::quorum::message::*;
-use crate::quorum::raft::{Entry, Held, LogId, Vote};
+use crate::quorum::raft::{Entry, Held, LogId, Vote, entry_id};
 use crate::quorum::testing::key;
 use klamm_base::metadata::DecodeError;
 
 fn id(index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(3, key(1)), index)
+    entry_id(3, key(1), index)
 }
 
 fn requests() -> Vec<Request> {
@@ -63,10 +63,9 @@ fn requests() -> Vec<Request> {
 
 fn responses() -> Vec<Response> {
     vec![
-        Response::Appended(AppendEntriesResponse::Success),
-        Response::Appended(AppendEntriesResponse::PartialSuccess(Some(id(5)))),
-        Response::Appended(AppendEntriesResponse::Conflict),
-        Response::Appended(AppendEntriesResponse::HigherVote(Vote::new(9, key(2)))),
+        Response::Appended(Appended::Success),
+        Response::Appended(Appended::Conflict),
+        Response::Appended(Appended::HigherVote(Vote::new(9, key(2)))),
         Response::Voted(VoteResponse::new(Vote::new(4, key(2)), Some(id(8)), true)),
         Response::SnapshotStored {
             vote: Vote::new(4, key(2)),

@@ -10,6 +10,7 @@ mod reachability;
 mod restarts;
 mod voters;
 
+use openraft::rt::WatchReceiver;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -246,7 +247,14 @@ impl Cluster {
     }
 
     fn terms(&self) -> Vec<u64> {
-        let term = |node: &MetadataQuorum| node.port().shared.raft.metrics().borrow().current_term;
+        let term = |node: &MetadataQuorum| {
+            node.port()
+                .shared
+                .raft
+                .metrics()
+                .borrow_watched()
+                .current_term
+        };
         self.nodes.values().map(term).collect()
     }
 
