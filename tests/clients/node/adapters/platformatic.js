@@ -6,7 +6,6 @@ import { eventually, nodes } from '../suite.js'
 export class Platformatic {
   name = 'platformatic'
   lacks = {
-    'roundtrip-zstd': 'it needs Node 22.15 or later for zstd',
     'static-member': 'it leaves its group when it closes, even as a static member',
     'error-offset-out-of-range': 'it resets an out-of-range offset automatically',
     'admin-reassignments': 'it has no partition reassignments'
