@@ -16,9 +16,9 @@ from .sandbox import run
 PROGRAMS = PACKAGING / "containers/testcontainers"
 DOWNLOADS = ROOT / "target/testcontainers"
 # pom.xml has the version for Java.
-GO_MODULE = "github.com/testcontainers/testcontainers-go/modules/kafka@v0.40.0"
-PYTHON_PACKAGES = ["testcontainers==4.15.0", "packaging==25.0", "typing-extensions==4.15.0"]
-NODE_PACKAGES = ["@testcontainers/kafka@12.2.0", "testcontainers@12.2.2", "compare-versions@6.1.1"]
+GO_MODULE = "github.com/testcontainers/testcontainers-go/modules/kafka@v0.45.0"
+PYTHON_PACKAGES = ["testcontainers==4.16.0", "packaging==26.4", "typing-extensions==4.16.0"]
+NODE_PACKAGES = ["@testcontainers/kafka@12.2.0", "testcontainers@12.2.4", "compare-versions@6.1.1"]
 
 
 @dataclass(frozen=True)
@@ -46,7 +46,7 @@ def fetch() -> None:
     DOWNLOADS.mkdir(parents=True, exist_ok=True)
     output(
         *("mvn", "-B", "-q", "-f", PROGRAMS / "pom.xml", f"-DoutputDirectory={DOWNLOADS}/jars"),
-        "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies",
+        "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies",
     )
     env = os.environ | {"GOMODCACHE": str(DOWNLOADS / "go")}
     output("go", "mod", "download", "-modcacherw", GO_MODULE, cwd=DOWNLOADS, env=env)
@@ -101,13 +101,15 @@ def go(host: str, port: int) -> Request:
         return "".join(json.loads(it) if it.startswith('"') else values[it] for it in terms)
 
     variables = re.findall(r'"(\w+)": +(.*),', find(r"// envVars \{([^}]*)"))
-    variables += re.findall(r'req\.Env\["(\w+)"\] = (.*)', source)
+    # The module's other assignments apply only with its option WithTLS.
+    voters = "KAFKA_CONTROLLER_QUORUM_VOTERS"
+    variables.append((voters, find(rf'req\.Env\["{voters}"\] = (.*)')))
     listener = find(r'PortEndpoint\(ctx, publicPort, "(\w+)"\)')
     return Request(
         env={name: evaluate(value) for name, value in variables},
         entrypoint=[evaluate(find(r"WithEntrypoint\((.*)\)"))],
         command=[evaluate(word) for word in find(r"WithCmd\((.*)\)").split(", ")],
-        port=int(find(r'publicPort = .*"(\d+)/tcp"')),
+        port=int(find(r'publicPort += "(\d+)/tcp"')),
         script=find(r"starterScriptContent = `([^`]*)`") % (f"{listener}://localhost:{port}", host),
         script_path=values["starterScript"],
         script_mode=int(find(r"starterScript, 0o(\d+)\)"), 8),
