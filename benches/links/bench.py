@@ -11,7 +11,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from scale.bulk_client import Connection
 from versus.brokers import SERVE, Broker, Kafka, Klamm, fetch_jars, fetch_kafka, wait_for
@@ -26,8 +26,6 @@ CACHE = ROOT / "target" / "versus-kafka"
 # As in Load.java.
 PARTITIONS, RECORD_BYTES = 12, 1024
 LINK = "bench"
-
-Server = TypeVar("Server", bound=Broker)
 
 
 @dataclass(frozen=True)
@@ -114,7 +112,7 @@ def wait_until_served(node: Broker, topic: str, partitions: int = PARTITIONS) ->
 
 
 @contextmanager
-def running(server: Server) -> Iterator[Server]:
+def running[Server: Broker](server: Server) -> Iterator[Server]:
     try:
         server.format()
         server.start()

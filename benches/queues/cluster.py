@@ -66,7 +66,7 @@ class Queue:
             command, input=records, capture_output=True, text=True, check=True, timeout=120
         ).stdout
 
-    def follow(self, worker: "subprocess.Popen[str]") -> None:
+    def follow(self, worker: subprocess.Popen[str]) -> None:
         for line in worker.stdout or []:
             if found := re.fullmatch(r"(\d+) (\w+)\n", line):
                 self.deliveries.append((int(found[1]) / 1000, found[2]))

@@ -304,7 +304,7 @@ def is_gone(pid):
             fields = stat.read().rsplit(")", 1)[1].split()
         # Its other threads may still hold files.
         return fields[0] == "Z" and fields[17] == "1"
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True
 
 

@@ -51,7 +51,7 @@ class Cluster:
                 connection.sendall(struct.pack(">i", len(request)) + request)
                 # Length, correlation id, throttle time and the number of brokers.
                 return struct.unpack(">4i", connection.makefile("rb").read(16))[3] == NODES
-        except (OSError, struct.error):
+        except OSError, struct.error:
             return False
 
     def kill(self, how=signal.SIGTERM):

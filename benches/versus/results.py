@@ -22,7 +22,7 @@ class Spread:
     most: float
 
     @staticmethod
-    def of(values: list[float]) -> "Spread | None":
+    def of(values: list[float]) -> Spread | None:
         return Spread(statistics.median(values), min(values), max(values)) if values else None
 
 

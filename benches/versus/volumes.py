@@ -28,7 +28,7 @@ class Counts(NamedTuple):
     read_mib: float
     writes: int
 
-    def since(self, then: "Counts") -> "Counts":
+    def since(self, then: Counts) -> Counts:
         return Counts(
             self.reads - then.reads, self.read_mib - then.read_mib, self.writes - then.writes
         )

@@ -22,7 +22,7 @@ class Image:
     stop_signal: str
 
     @staticmethod
-    def read(*dockerfiles: str) -> "Image":
+    def read(*dockerfiles: str) -> Image:
         """Reads the last stage of each file. Each file builds on the one before."""
         lines: dict[str, str] = {}
         for name in dockerfiles:

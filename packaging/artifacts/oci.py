@@ -34,7 +34,7 @@ class Layer:
     compressed: bytes
 
     @staticmethod
-    def of(tree: Tree) -> "Layer":
+    def of(tree: Tree) -> Layer:
         files = tree.tar()
         return Layer(digest(files), gzip.compress(files, mtime=0))
 

@@ -180,7 +180,7 @@ class Container:
     def main_command(self, words: list[str]) -> list[str]:
         return self.command(words)
 
-    def start(self, arguments: list[str], image: Image = IMAGE) -> "subprocess.Popen[str]":
+    def start(self, arguments: list[str], image: Image = IMAGE) -> subprocess.Popen[str]:
         with open(WORK / f"{self.id}.log", "a") as log:
             command = self.main_command(image.entrypoint + arguments)
             self.process = subprocess.Popen(

@@ -134,7 +134,7 @@ class Workers:
         try:
             self.ask("GET", "/connectors", at=address)
             return True
-        except (OSError, AssertionError):
+        except OSError, AssertionError:
             return False
 
     def ask(self, method: str, path: str, body=None, at: str | None = None):

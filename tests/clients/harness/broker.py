@@ -329,7 +329,7 @@ def _applied_offset(node: Klamm) -> int:
     """The last offset of the metadata log that `node` has applied; -1 if it is down or starting."""
     try:
         found = node.metric("kafka_server_brokermetadatametrics_last_applied_record_offset")
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return -1
     return max(found, default=-1)
 

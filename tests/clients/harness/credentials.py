@@ -36,7 +36,8 @@ class Credentials:
     def __init__(self, folder: Path):
         folder.mkdir(parents=True)
         self.folder = folder
-        self.signer = self._certificate("authority")
+        # Python's clients reject a CA without this extension.
+        self.signer = self._certificate("authority", "-addext", "keyUsage=critical,keyCertSign")
         self.authority = folder / "trusted.pem"
         self.authority.write_bytes(openssl("x509", "-in", self.signer))
         signed = ("-CA", self.signer, "-addext", "basicConstraints=critical,CA:false")

@@ -86,7 +86,7 @@ class Link:
         patterns = ("--topics", f"{name}.*", "--groups", f"{name}.*")
         self.creation = ("link", "create", name, *source, *patterns, *options)
 
-    def __enter__(self) -> "Link":
+    def __enter__(self) -> Link:
         klamm(*self.creation)
         return self
 

@@ -35,7 +35,7 @@ class Writer:
         _retried(self.transactions.init_transactions)
         self.thread = threading.Thread(target=self._run, daemon=True)
 
-    def __enter__(self) -> "Writer":
+    def __enter__(self) -> Writer:
         self.thread.start()
         return self
 
