@@ -56,6 +56,9 @@ def cargo_build(architecture: Architecture, work: Path, *flags: str) -> Path:
         *("--config", f"{target}.linker='{architecture.tool('gcc')}'"),
         *("--config", "profile.dist.debug=false"),
     ]
+    if env["RUSTC"] != COMPILERS[0]:
+        # Debian's compiler is older than the one that klamm requires.
+        command.append("--ignore-rust-version")
     if subprocess.run(command, cwd=ROOT, env=env).returncode != 0:
         sys.exit(f"klamm does not compile for {architecture.target}")
     return work / architecture.target / "dist/klamm"

@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # docker build -f packaging/docker/Dockerfile -t klamm .
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 # Static, so that the image needs no libc; --target keeps the flag away from build scripts and procedural macros, which cannot be static.
