@@ -2,15 +2,15 @@
 
 use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
-use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use serde::Serialize;
 
 use super::cluster::Client;
 use super::problem::Problem;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_network::connection::ClientError;
-use klamm_protocol::supplement::{DescribeLogDirsResponse, FullDisk};
+use klamm_protocol::log_dirs::FullDisk;
 
 #[derive(Serialize)]
 pub struct Dir {
@@ -62,7 +62,7 @@ pub fn dirs_of(
     Box::pin(async move {
         let request = DescribeLogDirsRequest::default().with_topics(topics);
         let response = client.broker(broker).await?.send(&request).await?;
-        if let Some(code) = response.response.error_code.err() {
+        if let Some(code) = response.error_code.err() {
             let subject = format!("the log directories of broker {broker}");
             return Err(ClientError::refused(subject, code));
         }
@@ -72,10 +72,10 @@ pub fn dirs_of(
 
 fn dirs(broker: BrokerId, answer: DescribeLogDirsResponse) -> Vec<Dir> {
     let known = |bytes: i64| Some(bytes).filter(|bytes| *bytes >= 0);
-    let cordoned = answer.is_cordoned;
-    let results = answer.response.results.into_iter().enumerate();
-    results
-        .map(|(at, result)| {
+    answer
+        .results
+        .into_iter()
+        .map(|result| {
             let log_dir = result.log_dir.to_string();
             let problem = |code| {
                 Problem::from(&ClientError::refused(
@@ -100,7 +100,7 @@ fn dirs(broker: BrokerId, answer: DescribeLogDirsResponse) -> Vec<Dir> {
                 broker,
                 total_bytes: known(result.total_bytes),
                 usable_bytes: known(result.usable_bytes),
-                cordoned: cordoned.get(at).copied().unwrap_or_default(),
+                cordoned: result.is_cordoned,
                 full,
                 error,
                 partitions,

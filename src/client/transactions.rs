@@ -17,6 +17,7 @@ use kafka_protocol::messages::write_txn_markers_request::{
 use kafka_protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, DescribeTransactionsResponse,
     InitProducerIdRequest, InitProducerIdResponse, ListTransactionsRequest, TransactionalId,
+    WriteTxnMarkersRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 
@@ -27,7 +28,6 @@ use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs, TopicParti
 use klamm_base::tasks::try_join_all;
 use klamm_network::connection::ClientError;
 use klamm_network::connection::Connection;
-use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
 /// Selects transactions. All conditions must match.
 #[derive(Clone, Debug, Default)]
@@ -81,7 +81,7 @@ pub struct ActiveProducer {
 }
 
 /// A manual abort has no level of `transaction.version`, like in Kafka's tool.
-const NO_TRANSACTION_VERSIONS: Vec<i8> = Vec::new();
+const NO_TRANSACTION_VERSION: i8 = 0;
 
 /// The request only fences the current producer and starts no transaction, so the timeout does not
 /// matter (Kafka's `FenceProducersHandler`).
@@ -340,13 +340,11 @@ async fn write_abort(
             // If no transaction of the producer has ended yet, use 0, which no coordinator epoch is
             // below.
             .with_coordinator_epoch(producer.coordinator_epoch.max(0))
+            .with_transaction_version(NO_TRANSACTION_VERSION)
             .with_topics(vec![topic])
     };
-    let mut request = WriteTxnMarkersRequest {
-        transaction_versions: NO_TRANSACTION_VERSIONS,
-        ..Default::default()
-    };
-    request.request.markers = wanted.iter().map(marker).collect();
+    let request =
+        WriteTxnMarkersRequest::default().with_markers(wanted.iter().map(marker).collect());
     let response = connection.send(&request).await?;
     let mut answers = PerPartition::new();
     for topic in response

@@ -15,8 +15,8 @@ pub trait ApiMessage: HeaderVersion + Sized {
 
     /// Reads a body. If `buf` is [`bytes::Bytes`], byte and string fields are slices of it.
     ///
-    /// Reserves memory for as many elements as the body announces. A received body must therefore
-    /// pass [`shape::check`](super::shape::check) first.
+    /// May reserve memory for one element per byte of the body. A received body must therefore pass
+    /// [`shape::check`](super::shape::check) first.
     fn read<B: ByteBuf>(buf: &mut B, version: i16) -> Result<Self, CodecError>;
 
     /// Writes a body. After an error, `buf` may have a part of it.

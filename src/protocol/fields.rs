@@ -1,5 +1,5 @@
-//! Declares structs together with their flexible encoding (KIP-482): messages that the
-//! kafka-protocol crate lacks, and values of coordinator records.
+//! Declares structs together with their flexible encoding (KIP-482): klamm's own message types,
+//! and values of coordinator records.
 //!
 //! ```text
 //! Name {

@@ -17,6 +17,7 @@ pub mod front;
 pub mod header;
 pub mod jobs;
 pub mod links;
+pub mod log_dirs;
 pub mod messages;
 pub mod node_state;
 pub mod outbox;
@@ -32,7 +33,6 @@ pub mod shape;
 pub mod share;
 pub mod share_state;
 pub mod streams;
-pub mod supplement;
 pub mod voters;
 mod wire;
 

@@ -1,5 +1,5 @@
-//! Kafka's flexible primitives (KIP-482) for messages that the kafka-protocol crate lacks. Invalid
-//! input from a peer causes an error, never a panic.
+//! Kafka's flexible primitives (KIP-482) for the messages and records that klamm declares itself.
+//! Invalid input from a peer causes an error, never a panic.
 
 use std::collections::BTreeMap;
 
@@ -140,15 +140,6 @@ pub(crate) fn put_nullable_string<B: ByteBufMut>(buf: &mut B, string: Option<&st
         Some(string) => put_string(buf, string),
         None => put_varint(buf, 0),
     }
-}
-
-pub(crate) fn put_array<B: ByteBufMut, T>(
-    buf: &mut B,
-    elements: &[T],
-    mut element: impl FnMut(&mut B, &T) -> Result<(), CodecError>,
-) -> Result<(), CodecError> {
-    put_varint(buf, elements.len() as u32 + 1);
-    elements.iter().try_for_each(|one| element(buf, one))
 }
 
 pub(crate) fn put_null_array<B: ByteBufMut>(buf: &mut B) {

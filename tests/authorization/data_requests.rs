@@ -15,12 +15,11 @@ use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::write_txn_markers_request::{
-    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest as Markers,
+    WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use kafka_protocol::messages::*;
 use klamm_protocol::record::builder::{BatchBuilder, Producer};
 use klamm_protocol::record::compression::Codec;
-use klamm_protocol::supplement::{self, WriteTxnMarkersRequest};
 
 use crate::authorization::row::{Row, new, row, shown};
 use crate::support::everyday::{batch, fetch_request, produce_request, text, topic_name};
@@ -55,10 +54,7 @@ fn add_partitions(topic: &str) -> AddPartitionsToTxnRequest {
 fn markers() -> WriteTxnMarkersRequest {
     let topic = new!(WritableTxnMarkerTopic name: topic_name("t"), partition_indexes: vec![0, 9]);
     let marker = new!(WritableTxnMarker producer_id: 5.into(), topics: vec![topic]);
-    WriteTxnMarkersRequest {
-        request: new!(Markers markers: vec![marker]),
-        transaction_versions: vec![0],
-    }
+    new!(WriteTxnMarkersRequest markers: vec![marker])
 }
 
 fn epochs() -> OffsetForLeaderEpochRequest {
@@ -196,12 +192,11 @@ pub fn rows() -> Vec<Row> {
             "TxnOffsetCommit 6",
             "WRITE transactional_id x, READ group g, READ topic t",
             |world| {
-                let topic = new!(TxnOffsetCommitRequestTopic partitions: vec![Default::default()]);
-                supplement::TxnOffsetCommitRequest {
-                    request: new!(TxnOffsetCommitRequest transactional_id: transactional_id(),
-                        group_id: text("g").into(), topics: vec![topic; 2]),
-                    topic_ids: vec![world.0["t"], uuid::Uuid::max()],
-                }
+                let topics = [world.0["t"], uuid::Uuid::max()].map(|id| {
+                    new!(TxnOffsetCommitRequestTopic topic_id: id, partitions: vec![Default::default()])
+                });
+                new!(TxnOffsetCommitRequest transactional_id: transactional_id(),
+                    group_id: text("g").into(), topics: topics.into())
             },
         ),
         row(

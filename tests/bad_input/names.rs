@@ -26,7 +26,7 @@ fn delete_groups_takes_linear_time() {
     let mut client = Client::connect(victim.address());
     assert_eq!(client.commit("a group", "ordinary", 1), None);
     let request = DeleteGroupsRequest::default().with_groups_names(names().map(GroupId).collect());
-    let results = client.call(1, &request).response.results;
+    let results = client.call(1, &request).results;
     let unknown = Some(ErrorCode::GroupIdNotFound);
     assert!(
         results.len() == MAX_ELEMENTS

@@ -1,15 +1,14 @@
 //! Nodes with different defaults or without each other's clocks, and coordinators whose state differs
 //! from the logs of partitions.
 
-use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
+use kafka_protocol::messages::{DescribeConfigsRequest, WriteTxnMarkersRequest};
 use klamm_base::ErrorCode;
 use klamm_protocol::fields::ByTopic;
 use klamm_protocol::share_state::{DELETE, PartitionState, StateRequest};
-use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
 use crate::support::Client;
 use crate::support::cluster::Cluster;
@@ -157,8 +156,7 @@ fn overtake(cluster: &Cluster, txn: &Txn, partition: usize) {
         .with_producer_id(txn.producer_id.into())
         .with_producer_epoch(txn.epoch + 1000)
         .with_topics(vec![topic]);
-    let mut request = WriteTxnMarkersRequest::default();
-    request.request.markers.push(marker);
+    let request = WriteTxnMarkersRequest::default().with_markers(vec![marker]);
     let response = leader(cluster, "t", partition).call(1, &request);
     assert_eq!(response.markers[0].topics[0].partitions[0].error_code, 0);
 }

@@ -9,7 +9,6 @@ use kafka_protocol::messages::{
     DescribeQuorumRequest, UnregisterBrokerRequest, UpdateFeaturesRequest,
 };
 use klamm_base::ErrorCode;
-use klamm_protocol::supplement;
 
 use crate::every_api::told::{code, outcome};
 use crate::support::everyday::{error, text, topic_name};
@@ -138,9 +137,9 @@ fn log_dirs(
         version,
         &DescribeLogDirsRequest::default().with_topics(asked),
     );
-    assert_eq!(response.response.error_code, 0);
-    assert!(!response.is_cordoned.contains(&true));
-    response.response.results
+    assert_eq!(response.error_code, 0);
+    assert!(response.results.iter().all(|dir| !dir.is_cordoned));
+    response.results
 }
 
 #[test]
@@ -296,13 +295,11 @@ fn api_versions_tells_a_client_that_it_has_reached_another_node() {
         (Some(&*own), None, Some(InvalidRequest)),
         (None, Some(7), Some(InvalidRequest)),
     ] {
-        let request = supplement::ApiVersionsRequest {
-            request: ApiVersionsRequest::default()
-                .with_client_software_name(text("t"))
-                .with_client_software_version(text("1")),
-            cluster_id: cluster_id.map(text),
-            node_id,
-        };
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(text("t"))
+            .with_client_software_version(text("1"))
+            .with_cluster_id(cluster_id.map(text))
+            .with_node_id(node_id.unwrap_or(-1));
         let response = client.call(5, &request);
         assert_eq!(error(response.error_code), expected, "{request:?}");
         assert_eq!(response.api_keys.is_empty(), expected.is_some());

@@ -13,7 +13,7 @@ const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second=0";
 fn replicas(client: &mut Client) -> Vec<String> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let mut all = Vec::new();
-    for dir in client.call(4, &request).response.results {
+    for dir in client.call(4, &request).results {
         let name = dir.log_dir.rsplit('/').next().unwrap();
         for topic in &dir.topics {
             all.extend(topic.partitions.iter().map(|it| {

@@ -18,9 +18,6 @@ use klamm_protocol::share_state::{
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
 use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
-use klamm_protocol::supplement::{
-    ApiVersionsRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
-};
 use klamm_protocol::{ApiMessage, ApiRequest, shape};
 
 pub use klamm_base::random::Random;
@@ -34,7 +31,7 @@ pub trait Visit {
 }
 
 macro_rules! visit_each {
-    ($($request:ident $(($in_request:ident))? => $response:ident $(($in_response:ident))?;)*) => {
+    ($($request:ident => $response:ident $(($($mark:tt)*))?;)*) => {
         pub fn visit_every_request(visit: &mut impl Visit) {
             $(visit.visit::<$request>();)*
         }

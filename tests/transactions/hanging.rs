@@ -1,6 +1,7 @@
 //! Transactions without a live producer: aborted by the coordinator after their timeout, or by hand
 //! where the coordinator does not know them (KIP-664).
 
+use kafka_protocol::messages::WriteTxnMarkersRequest;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
@@ -8,7 +9,6 @@ use kafka_protocol::messages::write_txn_markers_request::{
 use kafka_protocol::messages::*;
 use klamm_base::ErrorCode;
 use klamm_base::metadata::{PartitionRegistration, Replicas, TopicImage};
-use klamm_protocol::supplement::WriteTxnMarkersRequest;
 use uuid::Uuid;
 
 use crate::support::everyday::{error, text, topic_name};
@@ -173,12 +173,9 @@ fn hanging_transaction_can_be_aborted_by_hand() {
                     .with_partition_indexes(vec![0]),
             ])
     };
-    let mut write = |version, marker| {
-        let mut request = WriteTxnMarkersRequest {
-            transaction_versions: vec![2],
-            ..Default::default()
-        };
-        request.request.markers.push(marker);
+    let mut write = |version, marker: WritableTxnMarker| {
+        let request = WriteTxnMarkersRequest::default()
+            .with_markers(vec![marker.with_transaction_version(2)]);
         let response = client.call(version, &request);
         error(response.markers[0].topics[0].partitions[0].error_code)
     };

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::DeleteTopicsRequest;
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
+use kafka_protocol::messages::{DeleteTopicsRequest, WriteTxnMarkersRequest};
 use uuid::Uuid;
 
 use super::by_hand::{Speaks, Txn, read_settled};
@@ -19,7 +19,6 @@ use klamm_protocol::fields::Field;
 use klamm_protocol::peer::{
     MARKER_EPOCHS_TAG, MarkerEpochs, PeerHelloRequest, PeerProofRequest, Purpose,
 };
-use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
 const CLOSED: &str = "the connection was closed";
 const PATIENT_MS: i32 = 600_000;
@@ -104,13 +103,12 @@ impl Watched {
             .with_name(topic_name("t"))
             .with_partition_indexes(vec![0])
             .with_unknown_tagged_field(MARKER_EPOCHS_TAG, epochs.encoded());
-        let mut request = WriteTxnMarkersRequest::default();
-        request.request.markers = vec![
+        let request = WriteTxnMarkersRequest::default().with_markers(vec![
             WritableTxnMarker::default()
                 .with_producer_id(txn.producer_id.into())
                 .with_producer_epoch(txn.epoch)
                 .with_topics(vec![topic]),
-        ];
+        ]);
         let response = self.call(2, &request, Duration::ZERO)?;
         Ok(error(
             response.markers[0].topics[0].partitions[0].error_code,

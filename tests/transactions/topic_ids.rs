@@ -7,7 +7,6 @@ use kafka_protocol::messages::{
     ConsumerGroupHeartbeatRequest, MetadataRequest, TxnOffsetCommitRequest,
 };
 use klamm_base::ErrorCode::{self, *};
-use klamm_protocol::supplement;
 use uuid::Uuid;
 
 use crate::support::everyday::{error, text, topic_name};
@@ -20,26 +19,24 @@ fn request(
     group: &str,
     epoch: i32,
     partitions: &[(Uuid, i32)],
-) -> supplement::TxnOffsetCommitRequest {
-    let topic = |(_, number): &(Uuid, i32)| {
+) -> TxnOffsetCommitRequest {
+    let topic = |(id, number): &(Uuid, i32)| {
         let partition = TxnOffsetCommitRequestPartition::default()
             .with_partition_index(*number)
             .with_committed_offset(42);
         TxnOffsetCommitRequestTopic::default()
             .with_name(topic_name("t"))
+            .with_topic_id(*id)
             .with_partitions(vec![partition])
     };
-    supplement::TxnOffsetCommitRequest {
-        request: TxnOffsetCommitRequest::default()
-            .with_transactional_id(text(&txn.id).into())
-            .with_group_id(text(group).into())
-            .with_producer_id(txn.producer_id.into())
-            .with_producer_epoch(txn.epoch)
-            .with_member_id(text(if epoch < 0 { "" } else { "m" }))
-            .with_generation_id_or_member_epoch(epoch)
-            .with_topics(partitions.iter().map(topic).collect()),
-        topic_ids: partitions.iter().map(|(id, _)| *id).collect(),
-    }
+    TxnOffsetCommitRequest::default()
+        .with_transactional_id(text(&txn.id).into())
+        .with_group_id(text(group).into())
+        .with_producer_id(txn.producer_id.into())
+        .with_producer_epoch(txn.epoch)
+        .with_member_id(text(if epoch < 0 { "" } else { "m" }))
+        .with_generation_id_or_member_epoch(epoch)
+        .with_topics(partitions.iter().map(topic).collect())
 }
 
 fn id_of(client: &mut Client, name: &str) -> Uuid {
@@ -69,9 +66,11 @@ fn offsets_are_committed_by_topic_id() {
         &request(&txn, "g", -1, &[(deleted, 0), (id, 9), (id, 0)]),
     );
     let mut results = Vec::new();
-    for (id, topic) in answer.topic_ids.iter().zip(&answer.response.topics) {
+    for topic in &answer.topics {
         let partitions = topic.partitions.iter();
-        results.extend(partitions.map(|it| (*id, it.partition_index, error(it.error_code))));
+        results.extend(
+            partitions.map(|it| (topic.topic_id, it.partition_index, error(it.error_code))),
+        );
     }
     results.sort_by_key(|(of, number, _)| (*of == id, *number));
     let expected = [
@@ -90,7 +89,7 @@ fn offsets_are_committed_by_topic_id() {
     assert_eq!(client.call(1, &join).error_code, 0);
     let mut refusal = |version, group| -> Option<ErrorCode> {
         let answer = client.call(version, &request(&txn, group, 0, &[(id, 0)]));
-        error(answer.response.topics[0].partitions[0].error_code)
+        error(answer.topics[0].partitions[0].error_code)
     };
     for (group, newest) in [("unknown", GroupIdNotFound), ("members", StaleMemberEpoch)] {
         assert_eq!(refusal(6, group), Some(newest));

@@ -26,7 +26,6 @@ use klamm_protocol::share::{
 };
 use klamm_protocol::share_state::StateResponse;
 use klamm_protocol::streams::{StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse};
-use klamm_protocol::supplement;
 use klamm_protocol::voters::AlterVoterResponse;
 
 /// A response that may have an error code.
@@ -196,18 +195,6 @@ impl<const KEY: i16> FirstError for StateResponse<KEY> {
             .unwrap_or(0)
     }
 }
-
-macro_rules! wrapped {
-    ($($response:ident)*) => {$(
-        impl FirstError for supplement::$response {
-            fn first_error(&self) -> i16 {
-                self.response.first_error()
-            }
-        }
-    )*};
-}
-
-wrapped!(DeleteGroupsResponse DescribeLogDirsResponse TxnOffsetCommitResponse);
 
 #[cfg(test)]
 mod tests {

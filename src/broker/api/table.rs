@@ -43,9 +43,6 @@ pub(super) mod requests {
         ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
     };
     pub use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
-    pub use klamm_protocol::supplement::{
-        ApiVersionsRequest, TxnOffsetCommitRequest, WriteTxnMarkersRequest,
-    };
     pub use klamm_protocol::voters::AlterVoterRequest;
 }
 

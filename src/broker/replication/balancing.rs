@@ -144,11 +144,7 @@ async fn usage(broker: &Arc<Broker>, id: BrokerId) -> Option<Usage> {
     // A slow disk must not delay forwarded requests, so this uses the connection of repairs.
     let connection = broker.peers.connection(id, Purpose::Repair).await.ok()?;
     let request = DescribeLogDirsRequest::default().with_topics(None);
-    let response = connection
-        .send_version(&request, WITH_SPACE)
-        .await
-        .ok()?
-        .response;
+    let response = connection.send_version(&request, WITH_SPACE).await.ok()?;
     let online = || response.results.iter().filter(|dir| dir.error_code == 0);
     let sizes = online().flat_map(|dir| &dir.topics).flat_map(|topic| {
         let name: Arc<str> = topic.name.as_str().into();

@@ -20,7 +20,7 @@ use klamm_client::watch::PartitionCounts;
 use klamm_client::words::{list, size};
 use klamm_client::{Client, ClusterMetadata};
 use klamm_network::connection::{ClientError, kafka_name};
-use klamm_protocol::supplement::CompactionLag;
+use klamm_protocol::log_dirs::CompactionLag;
 
 #[derive(Args)]
 #[command(after_help = "Examples:

@@ -2,16 +2,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::DescribeLogDirsPartition;
+use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use klamm_base::tasks::join_all;
 use klamm_client::Client;
 use klamm_client::cluster::topic_name;
 use klamm_client::metadata::Topic;
 use klamm_network::connection::ClientError;
-use klamm_protocol::supplement::DescribeLogDirsResponse;
 
 /// Partitions by topic and number. A partition is omitted if it has no leader, or if the leader
 /// does not respond.
@@ -45,7 +44,7 @@ pub async fn on_disk(
         let answer = async { client.broker(leader).await?.send(&request).await }.await;
         answer.map_or_else(
             |_: ClientError| Vec::new(),
-            |answer: DescribeLogDirsResponse| answer.response.results,
+            |answer: DescribeLogDirsResponse| answer.results,
         )
     });
     let mut found = HashMap::new();

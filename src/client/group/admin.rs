@@ -7,7 +7,8 @@ use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use kafka_protocol::messages::{
-    DeleteGroupsRequest, ListGroupsRequest, OffsetDeleteRequest, OffsetDeleteResponse,
+    DeleteGroupsRequest, DeleteGroupsResponse, ListGroupsRequest, OffsetDeleteRequest,
+    OffsetDeleteResponse,
 };
 
 use super::group_id;
@@ -17,7 +18,6 @@ use crate::leaders::PerPartition;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::tasks::try_join_all;
 use klamm_network::connection::ClientError;
-use klamm_protocol::supplement::DeleteGroupsResponse;
 
 /// A group in the coordinator's list. Old brokers send no state and type.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,9 +70,10 @@ impl Client {
     pub async fn delete_group(&self, group: &str) -> Result<(), ClientError> {
         let request = |_| DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
         let check = |response: &DeleteGroupsResponse| {
-            let message = response.error_messages.first().and_then(Option::as_deref);
-            let mut results = response.response.results.iter();
-            results.try_for_each(|row| refused(group, row.error_code, message))
+            response
+                .results
+                .iter()
+                .try_for_each(|row| refused(group, row.error_code, row.error_message.as_deref()))
         };
         self.ask_coordinator(Coordinated::Group(group), i16::MAX, request, check)
             .await

@@ -12,6 +12,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
+use kafka_protocol::messages::ApiVersionsRequest;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::tasks::{Subtasks, catching, join_all};
 use klamm_broker::api::cluster::api_versions::versions;
@@ -21,7 +22,6 @@ use klamm_protocol::frame::{self, Front};
 use klamm_protocol::node_state::{DescribeNodeRequest, DescribeNodeResponse};
 use klamm_protocol::outbox::Outbox;
 use klamm_protocol::peer::{PeerHelloRequest, PeerHelloResponse};
-use klamm_protocol::supplement::ApiVersionsRequest;
 use klamm_protocol::{ApiRequest, header};
 use klamm_server::listener::Listener;
 use klamm_server::tls::accept as accept_tls;

@@ -1,8 +1,8 @@
 //! Checks all counts and lengths in the body of a request before it is decoded.
 //!
-//! The decoder reserves memory for as many elements as the peer announces, so a body of 12 bytes
-//! could request gigabytes. Every received body must therefore pass [`check`], which allocates
-//! nothing.
+//! The decoder accepts a count of up to one element for each remaining byte, and reserves memory for
+//! all of them at once. An element can take a hundred bytes, so a large body could request gigabytes.
+//! Every received body must therefore pass [`check`], which allocates nothing.
 //!
 //! A valid body has these properties, where `left` is the number of bytes after a count or length:
 //! - `0 ≤ length ≤ left`, and `length ≤ 32767` for strings

@@ -174,8 +174,7 @@ static REQUESTS: &[Body] = &[
     ]),
     body(DeleteShareGroupState, 0..=0, 0, &[STRING, array(&[UUID, array(&[fixed(4)])])]),
     body(ReadShareGroupStateSummary, 0..=1, 0, &[STRING, array(&[UUID, array(&[fixed(4 + 4)])])]),
-    // StreamsGroupHeartbeat and StreamsGroupDescribe have no `ApiKey`.
-    Body { key: 88, min: 0, max: 1, flexible: 0, fields: &[
+    body(StreamsGroupHeartbeat, 0..=1, 0, &[
         STRING, STRING, fixed(4 + 4), STRING.or_null(), STRING.or_null(), fixed(4),
         structure(&[fixed(4), array(&[
             STRING, STRINGS, STRINGS, INTERNAL_TOPICS, STRINGS, INTERNAL_TOPICS, array(&[numbers(2), numbers(2), numbers(2)]),
@@ -183,8 +182,8 @@ static REQUESTS: &[Body] = &[
         TOPIC_PARTITIONS.or_null(), TOPIC_PARTITIONS.or_null(), TOPIC_PARTITIONS.or_null(),
         STRING.or_null(), structure(&[STRING, fixed(2)]).or_null(), array(&[STRING, STRING]).or_null(),
         array(&[STRING, fixed(4 + 8)]).or_null(), array(&[STRING, fixed(4 + 8)]).or_null(), fixed(1),
-    ] },
-    Body { key: 89, min: 0, max: 1, flexible: 0, fields: &[STRINGS, fixed(1), fixed(1).since(1)] },
+    ]),
+    body(StreamsGroupDescribe, 0..=1, 0, &[STRINGS, fixed(1), fixed(1).since(1)]),
     body(DescribeShareGroupOffsets, 0..=1, 0, &[array(&[STRING, TOPIC_PARTITIONS.or_null()])]),
     body(AlterShareGroupOffsets, 0..=0, 0, &[STRING, array(&[STRING, array(&[fixed(4 + 8)])])]),
     body(DeleteShareGroupOffsets, 0..=0, 0, &[STRING, array(&[STRING])]),

@@ -32,7 +32,7 @@ fn joined<T: Display>(items: impl IntoIterator<Item = T>) -> String {
 /// list, the name in its entries, and the list of their partitions. `own` is an error code of the whole response.
 macro_rules! changes {
     ($( $request:ty, |$asked:pat_param, $changed:ident| $describe:expr
-        $(, $($own:ident)? [$($list:ident).+ => $name:ident $(/ $partitions:ident)?])? ; )*) => {$(
+        $(, $($own:ident)? [$list:ident => $name:ident $(/ $partitions:ident)?])? ; )*) => {$(
         impl Change for $request {
             fn describe(&self, $changed: &mut Changed<'_>) {
                 let $asked = self;
@@ -40,7 +40,7 @@ macro_rules! changes {
             }
 
             $( fn set_results(response: &Response<Self>, change: &mut OpenChange) {
-                let rows = response.$($list).+.iter();
+                let rows = response.$list.iter();
                 change.set_errors(rows.map(|row| (row.$name.as_str(), changes!(@code row $($partitions)?))));
                 $( changes!(@$own change response); )?
             } )?
@@ -102,14 +102,14 @@ changes! {
             Some(all) => all.iter().for_each(|it| changed.add("topic", &it.topic, &format!("{kind}: {}", joined(&it.partitions)))),
         }
     }, own [replica_election_results => topic / partition_result];
-    WriteTxnMarkersRequest, |asked, changed| for marker in &asked.request.markers {
+    WriteTxnMarkersRequest, |asked, changed| for marker in &asked.markers {
         let end = if marker.transaction_result { "commit" } else { "abort" };
         marker.topics.iter().for_each(|it| changed.add("topic", &it.name, &format!("{end} producer {}", marker.producer_id.0)));
     };
 
     DeleteGroupsRequest, |asked, changed| for group in &asked.groups_names {
         changed.add_with(Delete, Group, group, "");
-    }, [response.results => group_id];
+    }, [results => group_id];
     OffsetDeleteRequest, |asked, changed| {
         changed.add_with(Delete, Group, &asked.group_id, &joined(asked.topics.iter().map(|it| it.name.as_str())));
     };

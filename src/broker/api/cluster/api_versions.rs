@@ -12,7 +12,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
+use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::reply::Reply;
@@ -24,15 +24,17 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::features::SUPPORTED;
 use klamm_protocol::header::RequestHeader;
 use klamm_protocol::outbox::Outbox;
-use klamm_protocol::supplement::ApiVersionsRequest;
+
+/// The `node_id` of a client that expects no particular node.
+const NO_NODE: i32 = -1;
 
 pub fn handle(cx: &Context, request: ApiVersionsRequest) -> Reply<ApiVersionsResponse> {
     let refused =
         |code: ErrorCode| Reply::Now(ApiVersionsResponse::default().with_error_code(code.code()));
     if cx.version() >= 3 {
         let (name, version) = (
-            &request.request.client_software_name,
-            &request.request.client_software_version,
+            &request.client_software_name,
+            &request.client_software_version,
         );
         if !is_software(name) || !is_software(version) {
             return refused(ErrorCode::InvalidRequest);
@@ -42,7 +44,8 @@ pub fn handle(cx: &Context, request: ApiVersionsRequest) -> Reply<ApiVersionsRes
             version: version.to_string(),
         });
     }
-    match (&request.cluster_id, request.node_id) {
+    let node_id = Some(request.node_id).filter(|id| *id != NO_NODE);
+    match (&request.cluster_id, node_id) {
         (Some(_), None) | (None, Some(_)) => refused(ErrorCode::InvalidRequest),
         // The client's metadata is outdated: another node has this address now.
         (Some(cluster), Some(node)) if !is_this_node(cx, cluster, node) => {

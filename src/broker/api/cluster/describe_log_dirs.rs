@@ -13,7 +13,7 @@ use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use kafka_protocol::messages::{DescribeLogDirsRequest, TopicName};
+use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::Broker;
@@ -22,19 +22,16 @@ use crate::api::session::Context;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
 use klamm_base::tasks::{blocking, catching};
-use klamm_protocol::supplement::{CompactionLag, DescribeLogDirsResponse, FullDisk};
+use klamm_protocol::log_dirs::{CompactionLag, FullDisk};
 use klamm_storage::cleaner::CleanerLag;
 use klamm_storage::{FutureLog, LogShared};
 
 pub fn handle(cx: &Context, request: DescribeLogDirsRequest) -> Reply<DescribeLogDirsResponse> {
     let (broker, version) = (cx.broker().clone(), cx.version());
     if let Err(code) = cx.check_api() {
-        let response = kafka_protocol::messages::DescribeLogDirsResponse::default();
         // Older versions have no field for it; the list of directories is empty.
         let code = if version >= 3 { code.code() } else { 0 };
-        return Reply::Now(DescribeLogDirsResponse::from(
-            response.with_error_code(code),
-        ));
+        return Reply::Now(DescribeLogDirsResponse::default().with_error_code(code));
     }
     let is_cordoned = broker.metadata.image().is_cordoned(broker.id);
     Reply::later(async move {
@@ -42,21 +39,19 @@ pub fn handle(cx: &Context, request: DescribeLogDirsRequest) -> Reply<DescribeLo
         let results = catching(blocking(move || {
             describe(&broker, request.topics.as_deref())
         }));
-        let mut response = kafka_protocol::messages::DescribeLogDirsResponse::default();
+        let mut response = DescribeLogDirsResponse::default();
         match results.await {
             Ok(results) => response.results = results,
             Err(_) if version >= 3 => response.error_code = ErrorCode::UnknownServerError.code(),
             Err(_) => {}
         }
-        if version < 4 {
-            for result in &mut response.results {
+        for result in &mut response.results {
+            result.is_cordoned = is_cordoned;
+            if version < 4 {
                 (result.total_bytes, result.usable_bytes) = (-1, -1);
             }
         }
-        DescribeLogDirsResponse {
-            is_cordoned: vec![is_cordoned; response.results.len()],
-            response,
-        }
+        response
     })
 }
 

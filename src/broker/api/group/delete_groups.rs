@@ -4,7 +4,7 @@
 //! - v3: error messages. As in Kafka, only a share group whose state cannot be deleted gets one.
 
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
-use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse as CodesResponse};
+use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
@@ -13,7 +13,6 @@ use klamm_base::ErrorCode;
 use klamm_base::metadata::access::AclOperation::Delete;
 use klamm_base::metadata::access::AclResourceType::Group;
 use klamm_coordinator::group::share::state_change::OffsetChange;
-use klamm_protocol::supplement::DeleteGroupsResponse;
 
 pub fn handle(cx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsResponse> {
     let groups = deduplicate(request.groups_names, Clone::clone);
@@ -35,12 +34,10 @@ pub fn handle(cx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsR
     let broker = cx.broker().clone();
     Reply::later(async move {
         let mut results = answer.await;
-        let mut error_messages = vec![None; results.len()];
         // A share group must lose its state at the share coordinator first.
-        for (result, message) in results
+        for result in results
             .iter_mut()
-            .zip(&mut error_messages)
-            .filter(|(it, _)| it.error_code == ErrorCode::NonEmptyGroup.code())
+            .filter(|it| it.error_code == ErrorCode::NonEmptyGroup.code())
         {
             let id = result.group_id.0.clone();
             match broker
@@ -49,13 +46,12 @@ pub fn handle(cx: &Context, request: DeleteGroupsRequest) -> Reply<DeleteGroupsR
             {
                 Ok(()) => *result = broker.groups.delete_groups(vec![id], &by).await.remove(0),
                 Err(error) if error.code == ErrorCode::GroupIdNotFound => {}
-                Err(error) => (result.error_code, *message) = (error.code.code(), error.text()),
+                Err(error) => {
+                    (result.error_code, result.error_message) = (error.code.code(), error.text())
+                }
             }
         }
         results.extend(denied);
-        DeleteGroupsResponse {
-            response: CodesResponse::default().with_results(results),
-            error_messages,
-        }
+        DeleteGroupsResponse::default().with_results(results)
     })
 }

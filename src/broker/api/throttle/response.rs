@@ -25,7 +25,6 @@ use klamm_protocol::share::{
 };
 use klamm_protocol::share_state::StateResponse;
 use klamm_protocol::streams::{StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse};
-use klamm_protocol::supplement;
 use klamm_protocol::voters::AlterVoterResponse;
 
 /// A response that may have the field `throttle_time_ms`. Versions without it ignore the value.
@@ -75,17 +74,20 @@ throttle_times! {
         AddPartitionsToTxnResponse
         AddOffsetsToTxnResponse
         EndTxnResponse
+        TxnOffsetCommitResponse
         DescribeAclsResponse
         CreateAclsResponse
         DeleteAclsResponse
         DescribeConfigsResponse
         AlterConfigsResponse
         AlterReplicaLogDirsResponse
+        DescribeLogDirsResponse
         CreatePartitionsResponse
         CreateDelegationTokenResponse
         RenewDelegationTokenResponse
         ExpireDelegationTokenResponse
         DescribeDelegationTokenResponse
+        DeleteGroupsResponse
         ElectLeadersResponse
         IncrementalAlterConfigsResponse
         AlterPartitionReassignmentsResponse
@@ -156,18 +158,6 @@ throttle_times! {
         AppendAtResponse
         ForwardResponse;
 }
-
-macro_rules! wrapped {
-    ($($response:ident)*) => {$(
-        impl ThrottleTime for supplement::$response {
-            fn throttle_time_ms(&mut self) -> Option<&mut i32> {
-                Some(&mut self.response.throttle_time_ms)
-            }
-        }
-    )*};
-}
-
-wrapped!(DeleteGroupsResponse DescribeLogDirsResponse TxnOffsetCommitResponse);
 
 impl<const KEY: i16> ThrottleTime for StateResponse<KEY> {
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {

@@ -31,7 +31,6 @@ use klamm_coordinator::group::shard::commit::refuse_transactional_commit;
 use klamm_coordinator::mailbox::client_error;
 use klamm_coordinator::shard::Producer;
 use klamm_coordinator::transaction::request::AddPartitions;
-use klamm_protocol::supplement;
 use klamm_storage::producer_state::{FirstOfTransaction, VerificationGuard};
 
 /// Older clients cannot handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
@@ -39,29 +38,22 @@ const LOAD_IN_PROGRESS_SINCE: i16 = 2;
 const TOPIC_IDS_SINCE: i16 = 6;
 
 /// The topics of a request that the broker answers without the coordinator.
-type Refused = Vec<(TopicId, TxnOffsetCommitResponseTopic)>;
+type Refused = Vec<TxnOffsetCommitResponseTopic>;
 
-pub fn handle(
-    cx: &Context,
-    request: supplement::TxnOffsetCommitRequest,
-) -> Reply<supplement::TxnOffsetCommitResponse> {
-    let (asked_ids, mut request) = (request.topic_ids, request.request);
+pub fn handle(cx: &Context, mut request: TxnOffsetCommitRequest) -> Reply<TxnOffsetCommitResponse> {
     let (session, version) = (cx.session, cx.version());
     let allowed = session
         .check(Write, TransactionalId, &request.transactional_id)
         .and_then(|()| session.check(Read, Group, &request.group_id));
     if let Err(code) = allowed {
-        return Reply::Now(supplement::TxnOffsetCommitResponse {
-            response: refuse_transactional_commit(&request, code),
-            topic_ids: asked_ids,
-        });
+        return Reply::Now(refuse_transactional_commit(&request, code));
     }
     let image = cx.broker().metadata.image();
     // If a topic is deleted before the transaction ends, its offsets must not apply to a later
     // topic with the same name.
     let (mut topic_ids, mut refused) = (HashMap::new(), Vec::new());
-    for (n, topic) in std::mem::take(&mut request.topics).into_iter().enumerate() {
-        let asked_id = (version >= TOPIC_IDS_SINCE).then(|| asked_ids[n]);
+    for topic in std::mem::take(&mut request.topics) {
+        let asked_id = (version >= TOPIC_IDS_SINCE).then_some(topic.topic_id);
         if let Some((id, topic)) = known(session, &image, topic, asked_id, &mut refused) {
             topic_ids.insert(topic.name.clone(), id);
             request.topics.push(topic);
@@ -120,8 +112,9 @@ fn known(
         });
         let response = TxnOffsetCommitResponseTopic::default()
             .with_name(topic.name.clone())
+            .with_topic_id(topic.topic_id)
             .with_partitions(partitions.collect());
-        refused.push((asked_id.unwrap_or_default(), response));
+        refused.push(response);
     }
     let found = found.ok().filter(|_| !there.is_empty())?;
     topic.partitions = there;
@@ -189,12 +182,11 @@ fn merged(
     ids: &HashMap<TopicName, TopicId>,
     refused: Refused,
     version: i16,
-) -> supplement::TxnOffsetCommitResponse {
-    let mut topic_ids = Vec::from_iter(response.topics.iter().map(|topic| ids[&topic.name]));
-    for (id, topic) in refused {
-        topic_ids.push(id);
-        response.topics.push(topic);
+) -> TxnOffsetCommitResponse {
+    for topic in &mut response.topics {
+        topic.topic_id = ids[&topic.name];
     }
+    response.topics.extend(refused);
     if version < LOAD_IN_PROGRESS_SINCE {
         let loading = ErrorCode::CoordinatorLoadInProgress.code();
         let partitions = response
@@ -205,8 +197,5 @@ fn merged(
             .filter(|p| p.error_code == loading)
             .for_each(|p| p.error_code = ErrorCode::CoordinatorNotAvailable.code());
     }
-    supplement::TxnOffsetCommitResponse {
-        response,
-        topic_ids,
-    }
+    response
 }

@@ -5,16 +5,15 @@
 //! - v2: transaction version; from level 2 on, a marker must have a newer epoch than the records
 //!   before it (KIP-1228)
 
-use std::iter::repeat;
 use std::time::Duration;
 
-use kafka_protocol::messages::WriteTxnMarkersResponse;
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use kafka_protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
+use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use tokio::time::timeout;
 
 use crate::Broker;
@@ -26,27 +25,20 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
 use klamm_base::tasks::join_many;
 use klamm_coordinator::shard::{EndOfTransaction, Producer, TransactionResult};
-use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
 /// Longest time that a marker of another node waits for its commit. Responses are sent in order, so a
 /// partition that commits nothing would delay all other transactions of that node.
 const NODE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub fn handle(cx: &Context, request: WriteTxnMarkersRequest) -> Reply<WriteTxnMarkersResponse> {
-    let WriteTxnMarkersRequest {
-        request,
-        transaction_versions,
-    } = request;
     if let Err(code) = cx.check_api() {
         return Reply::Now(refuse(request.markers, code));
     }
     let time_limit = cx.session.node().map_or(Duration::MAX, |_| NODE_TIMEOUT);
-    let versions = transaction_versions.into_iter().chain(repeat(0));
     let answers: Vec<_> = request
         .markers
         .into_iter()
-        .zip(versions)
-        .map(|(marker, version)| write(cx.broker(), marker, version, time_limit))
+        .map(|marker| write(cx.broker(), marker, time_limit))
         .collect();
     Reply::later(async move {
         WriteTxnMarkersResponse::default().with_markers(join_many(answers).await)
@@ -76,7 +68,6 @@ fn refuse(markers: Vec<WritableTxnMarker>, code: ErrorCode) -> WriteTxnMarkersRe
 fn write(
     broker: &Broker,
     marker: WritableTxnMarker,
-    transaction_version: i8,
     time_limit: Duration,
 ) -> Pending<WritableTxnMarkerResult> {
     let end = EndOfTransaction {
@@ -85,7 +76,7 @@ fn write(
             epoch: marker.producer_epoch,
         },
         coordinator_epoch: marker.coordinator_epoch,
-        transaction_version: transaction_version.into(),
+        transaction_version: marker.transaction_version.into(),
         result: if marker.transaction_result {
             TransactionResult::Commit
         } else {

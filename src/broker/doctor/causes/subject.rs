@@ -4,7 +4,7 @@
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ConsumerGroupHeartbeatRequest,
     EndTxnRequest, HeartbeatRequest, InitProducerIdRequest, JoinGroupRequest, OffsetCommitRequest,
-    ShareGroupHeartbeatRequest,
+    ShareGroupHeartbeatRequest, TxnOffsetCommitRequest,
 };
 
 use super::groups::{self, Offer};
@@ -13,7 +13,6 @@ use klamm_base::ErrorCode;
 use klamm_base::config::BrokerConfig;
 use klamm_base::findings::Finding;
 use klamm_protocol::streams::StreamsGroupHeartbeatRequest;
-use klamm_protocol::supplement::TxnOffsetCommitRequest;
 
 /// The names are copies, so that a waiting request does not keep its buffer.
 pub enum Subject {
@@ -95,8 +94,8 @@ pub fn commit(request: &OffsetCommitRequest) -> Option<Subject> {
 
 pub fn transactional_commit(commit: &TxnOffsetCommitRequest) -> Option<Subject> {
     Some(Subject::Transaction {
-        id: commit.request.transactional_id.as_str().into(),
-        group: Some(commit.request.group_id.as_str().into()),
+        id: commit.transactional_id.as_str().into(),
+        group: Some(commit.group_id.as_str().into()),
     })
 }
 

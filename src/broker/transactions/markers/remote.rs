@@ -1,10 +1,10 @@
 //! Markers for partitions that other nodes lead (WriteTxnMarkers). One request has the markers of
 //! all transactions that wait for the node. Pure, except for the exchange itself.
 
-use kafka_protocol::messages::WriteTxnMarkersResponse;
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
+use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::transactions::node_requests::NodeRequests;
@@ -14,7 +14,6 @@ use klamm_base::metadata::MetadataImage;
 use klamm_coordinator::shard::{EndOfTransaction, TransactionResult};
 use klamm_protocol::fields::Field;
 use klamm_protocol::peer::{MARKER_EPOCHS_TAG, MarkerEpochs, Purpose};
-use klamm_protocol::supplement::WriteTxnMarkersRequest;
 
 /// The end marker of a transaction for one partition.
 #[derive(Clone, Debug, PartialEq)]
@@ -88,14 +87,12 @@ fn combine(markers: &[Marker]) -> WriteTxnMarkersRequest {
             a.leadership.topic_id == b.leadership.topic_id
                 && a.partition.partition < b.partition.partition
         });
-        request
-            .transaction_versions
-            .push(end.transaction_version as i8);
-        request.request.markers.push(
+        request.markers.push(
             WritableTxnMarker::default()
                 .with_producer_id(end.producer.id.into())
                 .with_producer_epoch(end.producer.epoch)
                 .with_coordinator_epoch(end.coordinator_epoch)
+                .with_transaction_version(end.transaction_version as i8)
                 .with_transaction_result(end.result == TransactionResult::Commit)
                 .with_topics(topics.map(topic).collect()),
         );
@@ -164,7 +161,7 @@ mod tests {
 
     /// The response of a node that returns the partition number as the error code.
     fn answer(request: &WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
-        let markers = request.request.markers.iter().map(|marker| {
+        let markers = request.markers.iter().map(|marker| {
             let topics = marker.topics.iter().map(|topic| {
                 let partitions = topic.partition_indexes.iter().map(|index| {
                     WritableTxnMarkerPartitionResult::default()
@@ -191,8 +188,9 @@ mod tests {
             marker(2, "a", 0),
         ];
         let request = combine(&markers);
-        assert_eq!(request.transaction_versions, [2, 2]);
-        let sent = &request.request.markers;
+        let versions = request.markers.iter().map(|it| it.transaction_version);
+        assert_eq!(Vec::from_iter(versions), [2, 2]);
+        let sent = &request.markers;
         assert_eq!(sent.len(), 2);
         assert_eq!(sent[0].topics.len(), 2);
         assert_eq!(sent[0].topics[0].partition_indexes, [0, 3]);

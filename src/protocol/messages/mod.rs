@@ -1,11 +1,14 @@
 //! The request and response types that klamm reads and writes, with their versions, and the
 //! functions to decode and encode them.
 //!
-//! The structs are those of the kafka-protocol crate. Versions that it lacks come from
-//! [`super::supplement`]. Every received body must pass [`shape::check`] before it is decoded.
+//! Most structs are those of the kafka-protocol crate. Every received body must pass
+//! [`shape::check`] before it is decoded.
 //!
 //! Invariant: the row of an API in [`shape`] has exactly the versions that both its request and its
 //! response have here.
+
+#[cfg(test)]
+mod tests;
 
 use bytes::Bytes;
 use kafka_protocol::messages::*;
@@ -17,7 +20,6 @@ use super::links;
 use super::peer;
 use super::restores::{self, RestoreTopicRequest};
 use super::shape;
-use super::supplement::{DeleteGroupsResponse, DescribeLogDirsResponse};
 
 /// Decodes the body of a received request, without its header. Records and strings are slices of
 /// the frame.
@@ -54,9 +56,10 @@ pub fn encode_response<M: ApiMessage>(
     response.write(buf, version)
 }
 
-/// Calls `$then!` with all requests that klamm knows, in key order, each with its response. Types
-/// marked `supplement` are read and written by [`supplement`](crate::supplement) in at
-/// least one version. Messages marked `wrapped` have a type of klamm's own.
+/// Calls `$then!` with all requests that klamm knows, in key order, each with its response. A row
+/// may have a mark:
+/// - `own`: klamm has its own types for this API.
+/// - `until N`: the crate has newer versions than N, which klamm does not implement.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! each_request {
@@ -64,10 +67,10 @@ macro_rules! each_request {
         $then! {
             ProduceRequest => ProduceResponse;
             FetchRequest => FetchResponse;
-            ListOffsetsRequest (supplement) => ListOffsetsResponse (supplement);
+            ListOffsetsRequest => ListOffsetsResponse;
             MetadataRequest => MetadataResponse;
-            OffsetCommitRequest (supplement) => OffsetCommitResponse;
-            OffsetFetchRequest (supplement) => OffsetFetchResponse;
+            OffsetCommitRequest => OffsetCommitResponse;
+            OffsetFetchRequest => OffsetFetchResponse;
             FindCoordinatorRequest => FindCoordinatorResponse;
             JoinGroupRequest => JoinGroupResponse;
             HeartbeatRequest => HeartbeatResponse;
@@ -76,7 +79,7 @@ macro_rules! each_request {
             DescribeGroupsRequest => DescribeGroupsResponse;
             ListGroupsRequest => ListGroupsResponse;
             SaslHandshakeRequest => SaslHandshakeResponse;
-            ApiVersionsRequest (wrapped) => ApiVersionsResponse (supplement);
+            ApiVersionsRequest => ApiVersionsResponse;
             CreateTopicsRequest => CreateTopicsResponse;
             DeleteTopicsRequest => DeleteTopicsResponse;
             DeleteRecordsRequest => DeleteRecordsResponse;
@@ -85,22 +88,22 @@ macro_rules! each_request {
             AddPartitionsToTxnRequest => AddPartitionsToTxnResponse;
             AddOffsetsToTxnRequest => AddOffsetsToTxnResponse;
             EndTxnRequest => EndTxnResponse;
-            WriteTxnMarkersRequest (wrapped) => WriteTxnMarkersResponse (supplement);
-            TxnOffsetCommitRequest (wrapped) => TxnOffsetCommitResponse (wrapped);
+            WriteTxnMarkersRequest => WriteTxnMarkersResponse;
+            TxnOffsetCommitRequest => TxnOffsetCommitResponse;
             DescribeAclsRequest => DescribeAclsResponse;
             CreateAclsRequest => CreateAclsResponse;
             DeleteAclsRequest => DeleteAclsResponse;
             DescribeConfigsRequest => DescribeConfigsResponse;
             AlterConfigsRequest => AlterConfigsResponse;
             AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse;
-            DescribeLogDirsRequest (supplement) => DescribeLogDirsResponse (supplement);
+            DescribeLogDirsRequest => DescribeLogDirsResponse;
             SaslAuthenticateRequest => SaslAuthenticateResponse;
             CreatePartitionsRequest => CreatePartitionsResponse;
             CreateDelegationTokenRequest => CreateDelegationTokenResponse;
             RenewDelegationTokenRequest => RenewDelegationTokenResponse;
             ExpireDelegationTokenRequest => ExpireDelegationTokenResponse;
             DescribeDelegationTokenRequest => DescribeDelegationTokenResponse;
-            DeleteGroupsRequest (supplement) => DeleteGroupsResponse (supplement);
+            DeleteGroupsRequest => DeleteGroupsResponse;
             ElectLeadersRequest => ElectLeadersResponse;
             IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse;
             AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse;
@@ -117,7 +120,7 @@ macro_rules! each_request {
             DescribeClusterRequest => DescribeClusterResponse;
             DescribeProducersRequest => DescribeProducersResponse;
             BrokerRegistrationRequest => BrokerRegistrationResponse;
-            BrokerHeartbeatRequest => BrokerHeartbeatResponse;
+            BrokerHeartbeatRequest => BrokerHeartbeatResponse (until 1);
             UnregisterBrokerRequest => UnregisterBrokerResponse;
             DescribeTransactionsRequest => DescribeTransactionsResponse;
             ListTransactionsRequest => ListTransactionsResponse;
@@ -132,19 +135,19 @@ macro_rules! each_request {
             DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
             ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse;
             ShareGroupDescribeRequest => ShareGroupDescribeResponse;
-            ShareFetchRequest (wrapped) => ShareFetchResponse (wrapped);
-            ShareAcknowledgeRequest (wrapped) => ShareAcknowledgeResponse (wrapped);
-            AddRaftVoterRequest => AddRaftVoterResponse;
+            ShareFetchRequest => ShareFetchResponse (own);
+            ShareAcknowledgeRequest => ShareAcknowledgeResponse (own);
+            AddRaftVoterRequest => AddRaftVoterResponse (until 0);
             RemoveRaftVoterRequest => RemoveRaftVoterResponse;
             UpdateRaftVoterRequest => UpdateRaftVoterResponse;
-            InitializeShareGroupStateRequest (wrapped) => InitializeShareGroupStateResponse (wrapped);
-            ReadShareGroupStateRequest (wrapped) => ReadShareGroupStateResponse (wrapped);
-            WriteShareGroupStateRequest (wrapped) => WriteShareGroupStateResponse (wrapped);
-            DeleteShareGroupStateRequest (wrapped) => DeleteShareGroupStateResponse (wrapped);
-            ReadShareGroupStateSummaryRequest (wrapped) => ReadShareGroupStateSummaryResponse (wrapped);
-            StreamsGroupHeartbeatRequest (wrapped) => StreamsGroupHeartbeatResponse (wrapped);
-            StreamsGroupDescribeRequest (wrapped) => StreamsGroupDescribeResponse (wrapped);
-            DescribeShareGroupOffsetsRequest (wrapped) => DescribeShareGroupOffsetsResponse (wrapped);
+            InitializeShareGroupStateRequest => InitializeShareGroupStateResponse (own);
+            ReadShareGroupStateRequest => ReadShareGroupStateResponse (own);
+            WriteShareGroupStateRequest => WriteShareGroupStateResponse (own);
+            DeleteShareGroupStateRequest => DeleteShareGroupStateResponse (own);
+            ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse (own);
+            StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse (own);
+            StreamsGroupDescribeRequest => StreamsGroupDescribeResponse (own);
+            DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse (own);
             AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
             DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
         }
@@ -152,15 +155,20 @@ macro_rules! each_request {
 }
 
 macro_rules! implement {
-    ($($request:ident $(($in_request:ident))? => $response:ident $(($in_response:ident))?;)*) => {
-        $(
-            implement!(@message $request $($in_request)?);
-            implement!(@message $response $($in_response)?);
-
-            implement!(@request $request $response $($in_request)?);
-        )*
+    ($($request:ident => $response:ident $(($($mark:tt)*))?;)*) => {
+        $(implement!(@api $request $response $($($mark)*)?);)*
     };
-    (@request $request:ident $response:ident wrapped) => {};
+    (@api $request:ident $response:ident own) => {};
+    (@api $request:ident $response:ident) => {
+        implement!(@request $request $response);
+        implement!(@message $request, <$request as Message>::VERSIONS.max);
+        implement!(@message $response, <$response as Message>::VERSIONS.max);
+    };
+    (@api $request:ident $response:ident until $max:literal) => {
+        implement!(@request $request $response);
+        implement!(@message $request, $max);
+        implement!(@message $response, $max);
+    };
     (@request FetchRequest FetchResponse) => {
         impl ApiRequest for FetchRequest {
             const KEY: i16 = <FetchRequest as Request>::KEY;
@@ -171,17 +179,18 @@ macro_rules! implement {
             }
         }
     };
-    (@request $request:ident $response:ident $(supplement)?) => {
+    (@request $request:ident $response:ident) => {
         impl ApiRequest for $request {
             const KEY: i16 = <$request as Request>::KEY;
             type Response = $response;
         }
     };
-    (@message $message:ident wrapped) => {};
-    (@message $message:ident supplement) => {};
-    (@message $message:ident) => {
+    (@message $message:ident, $max:expr) => {
         impl ApiMessage for $message {
-            const VERSIONS: VersionRange = <$message as Message>::VERSIONS;
+            const VERSIONS: VersionRange = VersionRange {
+                min: <$message as Message>::VERSIONS.min,
+                max: $max,
+            };
 
             fn read<B: ByteBuf>(buf: &mut B, version: i16) -> Result<Self, CodecError> {
                 Self::decode(buf, version).map_err(refused)
@@ -195,9 +204,3 @@ macro_rules! implement {
 }
 
 each_request!(implement);
-
-// For clients that do not need the newest version.
-implement! {
-    ApiVersionsRequest => ApiVersionsResponse (supplement);
-    TxnOffsetCommitRequest => TxnOffsetCommitResponse;
-}

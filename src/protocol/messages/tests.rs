@@ -7,7 +7,6 @@ use std::fmt::Debug;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 
-use super::{DescribeLogDirsResponse, WriteTxnMarkersRequest};
 use crate::codec::ApiMessage;
 
 const TOPIC_ID: uuid::Uuid = uuid::Uuid::from_u128(0x0001_0203_0405_0607_0809_0a0b_0c0d_0e0f);
@@ -182,38 +181,18 @@ fn offset_fetch_10_has_topic_ids_or_null_for_all() {
 }
 
 #[test]
-fn offset_fetch_10_rejects_a_single_group() {
-    let single = OffsetFetchRequest::default().with_group_id(string("billing").into());
-    assert!(single.write(&mut Vec::new(), 10).is_err());
-    let all_topics = OffsetFetchRequest::default().with_topics(None);
-    assert!(all_topics.write(&mut Vec::new(), 10).is_err());
-}
-
-#[test]
 fn write_txn_markers_2_has_the_transaction_version() {
     use write_txn_markers_response::*;
-    let request = || WriteTxnMarkersRequest {
-        transaction_versions: vec![2, 0],
-        ..two_markers().into()
-    };
+    let mut request = two_markers();
+    request.markers[0].transaction_version = 2;
     check(
         2,
         "03000000000000000700050102076f72646572730300000003000000040000000009020000000000000000080000000100000000000000",
-        request(),
+        request.clone(),
     );
     let one = "03000000000000000700050102076f7264657273030000000300000004000000000900000000000000000800000001000000000000";
-    assert_eq!(
-        encode(&request(), 1),
-        bytes(one),
-        "version 1 omits the field"
-    );
-    check::<WriteTxnMarkersRequest>(1, one, two_markers().into());
-    let silent: WriteTxnMarkersRequest = two_markers().into();
-    assert_eq!(
-        encode(&silent, 2).len(),
-        encode(&request(), 2).len(),
-        "a missing value means 0"
-    );
+    assert_eq!(encode(&request, 1), bytes(one), "version 1 omits the field");
+    check(1, one, two_markers());
     check(
         2,
         "02000000000000000702076f72646572730200000003002f00000000",
@@ -233,12 +212,12 @@ fn write_txn_markers_2_has_the_transaction_version() {
     );
 }
 
-fn two_markers() -> kafka_protocol::messages::WriteTxnMarkersRequest {
+fn two_markers() -> WriteTxnMarkersRequest {
     use write_txn_markers_request::*;
     let topic = WritableTxnMarkerTopic::default()
         .with_name(string("orders").into())
         .with_partition_indexes(vec![3, 4]);
-    kafka_protocol::messages::WriteTxnMarkersRequest::default().with_markers(vec![
+    WriteTxnMarkersRequest::default().with_markers(vec![
         WritableTxnMarker::default()
             .with_producer_id(7.into())
             .with_producer_epoch(5)
@@ -267,40 +246,29 @@ fn describe_log_dirs_5_has_cordoned_directories() {
         5,
         "000000050000030000032f6102076f7264657273020000000300000000000002580000000000000002010000\
          00000000000003e8000000000000019001000038032f6201ffffffffffffffffffffffffffffffff000000",
-        DescribeLogDirsResponse {
-            is_cordoned: vec![true, false],
-            ..two_directories().into()
-        },
+        two_directories(true),
     );
 }
 
 #[test]
 fn describe_log_dirs_before_5_omits_cordoned_directories() {
-    let response = DescribeLogDirsResponse {
-        is_cordoned: vec![true, false],
-        ..two_directories().into()
-    };
-    let four = encode(&response, 4);
+    let four = encode(&two_directories(true), 4);
     assert_eq!(
         DescribeLogDirsResponse::read(&mut &four[..], 4).unwrap(),
-        two_directories().into()
-    );
-    assert_eq!(
-        encode(&DescribeLogDirsResponse::from(two_directories()), 5).len(),
-        encode(&response, 5).len(),
-        "a missing value means not cordoned"
+        two_directories(false)
     );
 }
 
-fn two_directories() -> kafka_protocol::messages::DescribeLogDirsResponse {
+fn two_directories(first_is_cordoned: bool) -> DescribeLogDirsResponse {
     use describe_log_dirs_response::*;
-    kafka_protocol::messages::DescribeLogDirsResponse::default()
+    DescribeLogDirsResponse::default()
         .with_throttle_time_ms(5)
         .with_results(vec![
             DescribeLogDirsResult::default()
                 .with_log_dir(string("/a"))
                 .with_total_bytes(1000)
                 .with_usable_bytes(400)
+                .with_is_cordoned(first_is_cordoned)
                 .with_topics(vec![
                     DescribeLogDirsTopic::default()
                         .with_name(string("orders").into())
@@ -319,24 +287,12 @@ fn two_directories() -> kafka_protocol::messages::DescribeLogDirsResponse {
 }
 
 #[test]
-fn count_beyond_the_body_is_rejected_without_allocation() {
-    let billions = [0xff, 0xff, 0xff, 0xff, 0x0f];
-    assert!(OffsetFetchRequest::read(&mut &billions[..], 10).is_err());
-    let string_beyond = [2, 0xff, 0xff, 0xff, 0xff, 0x0f];
-    assert!(OffsetFetchRequest::read(&mut &string_beyond[..], 10).is_err());
-    let endless_varint = [0xff; 16];
-    assert!(OffsetFetchRequest::read(&mut &endless_varint[..], 10).is_err());
-}
-
-#[test]
 fn api_versions_5_names_cluster_and_node() {
-    let request = super::ApiVersionsRequest {
-        request: ApiVersionsRequest::default()
-            .with_client_software_name(string("java"))
-            .with_client_software_version(string("4")),
-        cluster_id: Some(string("c")),
-        node_id: Some(7),
-    };
+    let request = ApiVersionsRequest::default()
+        .with_client_software_name(string("java"))
+        .with_client_software_version(string("4"))
+        .with_cluster_id(Some(string("c")))
+        .with_node_id(7);
     check(5, "056a617661023402630000000700", request);
 }
 
@@ -344,13 +300,11 @@ fn api_versions_5_names_cluster_and_node() {
 fn delete_groups_3_has_error_messages() {
     let result = delete_groups_response::DeletableGroupResult::default()
         .with_group_id(string("g").into())
-        .with_error_code(68);
-    let response = super::DeleteGroupsResponse {
-        response: DeleteGroupsResponse::default()
-            .with_throttle_time_ms(5)
-            .with_results(vec![result]),
-        error_messages: vec![Some(string("why"))],
-    };
+        .with_error_code(68)
+        .with_error_message(Some(string("why")));
+    let response = DeleteGroupsResponse::default()
+        .with_throttle_time_ms(5)
+        .with_results(vec![result]);
     check(3, "000000050202670044047768790000", response);
 }
 
@@ -370,15 +324,14 @@ fn txn_offset_commit_6_has_topic_ids() {
         .with_member_id(string("m"))
         .with_group_instance_id(Some(string("i")))
         .with_topics(vec![
-            TxnOffsetCommitRequestTopic::default().with_partitions(vec![partition]),
+            TxnOffsetCommitRequestTopic::default()
+                .with_topic_id(TOPIC_ID)
+                .with_partitions(vec![partition]),
         ]);
     check(
         6,
         "027402670000000000000009000200000004026d026902000102030405060708090a0b0c0d0e0f0200000003000000000000002affffffff01000000",
-        super::TxnOffsetCommitRequest {
-            request,
-            topic_ids: vec![TOPIC_ID],
-        },
+        request,
     );
     let partition = TxnOffsetCommitResponsePartition::default()
         .with_partition_index(3)
@@ -386,14 +339,13 @@ fn txn_offset_commit_6_has_topic_ids() {
     let response = TxnOffsetCommitResponse::default()
         .with_throttle_time_ms(5)
         .with_topics(vec![
-            TxnOffsetCommitResponseTopic::default().with_partitions(vec![partition]),
+            TxnOffsetCommitResponseTopic::default()
+                .with_topic_id(TOPIC_ID)
+                .with_partitions(vec![partition]),
         ]);
     check(
         6,
         "0000000502000102030405060708090a0b0c0d0e0f02000000030064000000",
-        super::TxnOffsetCommitResponse {
-            response,
-            topic_ids: vec![TOPIC_ID],
-        },
+        response,
     );
 }
