@@ -276,7 +276,7 @@ impl<P: Field> Field for ByTopic<P> {
 
 /// The tagged fields at the end of a struct.
 #[derive(Default)]
-pub struct Tags(BTreeMap<i32, Bytes>);
+pub struct Tags(pub(crate) BTreeMap<i32, Bytes>);
 
 impl Tags {
     pub fn get<B: ByteBuf>(buf: &mut B) -> Result<Self, CodecError> {

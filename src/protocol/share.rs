@@ -1,15 +1,16 @@
-//! Messages of share groups (KIP-932) whose newest versions the kafka-protocol crate lacks.
+//! Additions to the messages of share groups (KIP-932): their constants, helpers for their lists of
+//! topics, and klamm's own tagged fields.
 
-use bytes::Bytes;
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition;
+use kafka_protocol::messages::{
+    share_acknowledge_request, share_acknowledge_response, share_fetch_request,
+    share_fetch_response,
+};
 use uuid::Uuid;
 
-use super::fields::{ByTopic, api, fields};
+use super::codec::CodecError;
+use super::fields::{ByTopic, Tags};
 use super::share_state::{QueueSummary, Unaccepted};
-
-api!(78, 1..=2, ShareFetchRequest => ShareFetchResponse);
-api!(79, 1..=2, ShareAcknowledgeRequest => ShareAcknowledgeResponse);
-api!(90, 0..=1, DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse);
 
 /// The types of acknowledgements. A gap is an offset without a record.
 pub const GAP: i8 = 0;
@@ -21,141 +22,115 @@ pub const RENEW: i8 = 4;
 /// `share_acquire_mode` of `share.acquire.mode=record_limit`.
 pub const RECORD_LIMIT: i8 = 1;
 
-fields! {
-    ShareFetchRequest {
-        group_id: Option<StrBytes>,
-        member_id: Option<StrBytes>,
-        /// 0 opens a session, −1 closes it.
-        share_session_epoch: i32,
-        max_wait_ms: i32,
-        min_bytes: i32,
-        max_bytes: i32 = i32::MAX,
-        max_records: i32,
-        batch_size: i32,
-        /// 0: whole batches. 1: never more than `max_records` (KIP-1206).
-        [since 2] share_acquire_mode: i8,
-        [since 2] is_renew_ack: bool,
-        topics: Vec<ByTopic<PartitionAcknowledgements>>,
-        forgotten_topics_data: Vec<ByTopic<i32>>,
+/// A topic in ShareFetch or ShareAcknowledge: an id with an entry for each of some partitions.
+pub trait ShareTopic: Sized {
+    type Partition: 'static;
+
+    /// Consecutive partitions of the same topic share an entry.
+    fn group(partitions: impl IntoIterator<Item = (Uuid, Self::Partition)>) -> Vec<Self>;
+
+    /// All partitions, each with the id of its topic.
+    fn each(topics: &[Self]) -> impl Iterator<Item = (Uuid, &Self::Partition)>;
+}
+
+macro_rules! share_topics {
+    ($($topic:ty: $partition:ty;)*) => {$(
+        impl ShareTopic for $topic {
+            type Partition = $partition;
+
+            fn group(partitions: impl IntoIterator<Item = (Uuid, $partition)>) -> Vec<Self> {
+                let topics = ByTopic::group(partitions).into_iter();
+                topics
+                    .map(|it| Self::default().with_topic_id(it.topic_id).with_partitions(it.partitions))
+                    .collect()
+            }
+
+            fn each(topics: &[Self]) -> impl Iterator<Item = (Uuid, &$partition)> {
+                topics
+                    .iter()
+                    .flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_id, it)))
+            }
+        }
+    )*};
+}
+
+share_topics! {
+    share_fetch_request::FetchTopic: share_fetch_request::FetchPartition;
+    share_fetch_request::ForgottenTopic: i32;
+    share_fetch_response::ShareFetchableTopicResponse: share_fetch_response::PartitionData;
+    share_acknowledge_request::AcknowledgeTopic: share_acknowledge_request::AcknowledgePartition;
+    share_acknowledge_response::ShareAcknowledgeTopicResponse: share_acknowledge_response::PartitionData;
+}
+
+/// The tagged fields that klamm adds to a partition in the DescribeShareGroupOffsets response.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QueueDetails {
+    pub queue: Option<Box<QueueSummary>>,
+    pub unaccepted: Vec<Unaccepted>,
+}
+
+impl QueueDetails {
+    const QUEUE_TAG: i32 = 10_000;
+    const UNACCEPTED_TAG: i32 = 10_001;
+
+    pub fn put_into(&self, partition: &mut DescribeShareGroupOffsetsResponsePartition) {
+        let tags = Tags::default()
+            .with(Self::QUEUE_TAG, &self.queue, &None)
+            .with(Self::UNACCEPTED_TAG, &self.unaccepted, &Vec::new());
+        partition.unknown_tagged_fields.extend(tags.0);
     }
 
-    PartitionAcknowledgements {
-        partition_index: i32,
-        acknowledgement_batches: Vec<AcknowledgementBatch>,
+    /// The details are empty if the broker does not send the fields.
+    pub fn of(partition: &DescribeShareGroupOffsetsResponsePartition) -> Result<Self, CodecError> {
+        let tags = Tags(partition.unknown_tagged_fields.clone());
+        let mut details = Self::default();
+        tags.read(Self::QUEUE_TAG, &mut details.queue)?;
+        tags.read(Self::UNACCEPTED_TAG, &mut details.unaccepted)?;
+        Ok(details)
     }
+}
 
-    AcknowledgementBatch {
-        first_offset: i64,
-        last_offset: i64,
-        /// One for all offsets, or one for each.
-        acknowledge_types: Vec<i8>,
-    }
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::protocol::{Decodable, Encodable};
 
-    ShareFetchResponse {
-        throttle_time_ms: i32,
-        error_code: i16,
-        error_message: Option<StrBytes>,
-        acquisition_lock_timeout_ms: i32,
-        responses: Vec<ByTopic<FetchedPartition>>,
-        node_endpoints: Vec<NodeEndpoint>,
-    }
+    use super::*;
 
-    FetchedPartition {
-        partition_index: i32,
-        error_code: i16,
-        error_message: Option<StrBytes>,
-        acknowledge_error_code: i16,
-        acknowledge_error_message: Option<StrBytes>,
-        current_leader: CurrentLeader,
-        /// Whole batches. Only the acquired records in them are meant for the member.
-        records: Bytes,
-        acquired_records: Vec<AcquiredRecords>,
-    }
-
-    AcquiredRecords {
-        first_offset: i64,
-        last_offset: i64,
-        delivery_count: i16,
-    }
-
-    CurrentLeader {
-        leader_id: i32 = -1,
-        leader_epoch: i32 = -1,
-    }
-
-    NodeEndpoint {
-        node_id: i32,
-        host: StrBytes,
-        port: i32,
-        rack: Option<StrBytes>,
-    }
-
-    ShareAcknowledgeRequest {
-        group_id: Option<StrBytes>,
-        member_id: Option<StrBytes>,
-        share_session_epoch: i32,
-        [since 2] is_renew_ack: bool,
-        topics: Vec<ByTopic<PartitionAcknowledgements>>,
-    }
-
-    ShareAcknowledgeResponse {
-        throttle_time_ms: i32,
-        error_code: i16,
-        error_message: Option<StrBytes>,
-        [since 2] acquisition_lock_timeout_ms: i32,
-        responses: Vec<ByTopic<AcknowledgedPartition>>,
-        node_endpoints: Vec<NodeEndpoint>,
-    }
-
-    AcknowledgedPartition {
-        partition_index: i32,
-        error_code: i16,
-        error_message: Option<StrBytes>,
-        current_leader: CurrentLeader,
-    }
-
-    DescribeShareGroupOffsetsRequest {
-        groups: Vec<WantedOffsets>,
-    }
-
-    WantedOffsets {
-        group_id: StrBytes,
-        /// `None`: all topics of the group.
-        topics: Option<Vec<WantedTopic>>,
-    }
-
-    WantedTopic {
-        topic_name: StrBytes,
-        partitions: Vec<i32>,
-    }
-
-    DescribeShareGroupOffsetsResponse {
-        throttle_time_ms: i32,
-        groups: Vec<GroupOffsets>,
-    }
-
-    GroupOffsets {
-        group_id: StrBytes,
-        topics: Vec<TopicOffsets>,
-        error_code: i16,
-        error_message: Option<StrBytes>,
-    }
-
-    TopicOffsets {
-        topic_name: StrBytes,
-        topic_id: Uuid,
-        partitions: Vec<PartitionOffset>,
-    }
-
-    PartitionOffset {
-        partition_index: i32,
-        start_offset: i64 = -1,
-        leader_epoch: i32,
-        [since 1] lag: i64 = -1,
-        /// Only klamm has this field and the next.
-        [tag 10_000] queue: Option<Box<QueueSummary>>,
-        [tag 10_001] unaccepted: Vec<Unaccepted>,
-        error_code: i16,
-        error_message: Option<StrBytes>,
+    /// Nodes and commands of other releases depend on these bytes.
+    #[test]
+    fn queue_details_keep_their_tags_and_encoding() {
+        let details = QueueDetails {
+            queue: Some(Box::new(QueueSummary {
+                position: 7,
+                ..QueueSummary::default()
+            })),
+            unaccepted: vec![Unaccepted {
+                reason: 1,
+                ..Unaccepted::default()
+            }],
+        };
+        let expected = [
+            &[2][..],             // two tagged fields
+            &[0x90, 0x4e, 40, 1], // tag 10,000, its size, not null
+            &7i64.to_be_bytes(),
+            &[0; 4 + 8],
+            &[0xff],
+            &[0; 8 + 8],
+            &[0xff, 0],
+            &[0x91, 0x4e, 35, 2, 1], // tag 10,001, its size, one element, the reason
+            &[0; 4 * 8 + 1],
+        ]
+        .concat();
+        let mut partition = DescribeShareGroupOffsetsResponsePartition::default();
+        assert_eq!(
+            QueueDetails::of(&partition).unwrap(),
+            QueueDetails::default()
+        );
+        details.put_into(&mut partition);
+        let mut bytes = Vec::new();
+        partition.encode(&mut bytes, 1).unwrap();
+        assert_eq!(bytes[4 + 8 + 4 + 8 + 2 + 1..], expected);
+        let read = Decodable::decode(&mut &bytes[..], 1).unwrap();
+        assert_eq!(QueueDetails::of(&read).unwrap(), details);
     }
 }

@@ -2,12 +2,20 @@
 
 use kafka_protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
 use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
+use kafka_protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+};
+use kafka_protocol::messages::share_fetch_request::FetchTopic;
 use kafka_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, FindCoordinatorRequest,
-    ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, ShareAcknowledgeRequest,
+    ShareFetchRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
 };
 use klamm_protocol::fields::ByTopic;
-use klamm_protocol::share::*;
+use klamm_protocol::share::ShareTopic;
 use klamm_protocol::share_state::*;
 
 use crate::authorization::row::{Row, World, codes, new, row};
@@ -24,14 +32,12 @@ fn state<const KEY: i16>(world: &World) -> StateRequest<KEY> {
 }
 
 fn fetch(world: &World) -> ShareFetchRequest {
-    ShareFetchRequest {
-        group_id: Some(text("s")),
-        member_id: Some(text("AAAAAAAAAAAAAAAAAAAABw")),
-        max_records: 1,
-        batch_size: 1,
-        topics: ByTopic::group([(world.0["t"], Default::default())]),
-        ..Default::default()
-    }
+    ShareFetchRequest::default()
+        .with_group_id(Some(text("s").into()))
+        .with_member_id(Some(text("AAAAAAAAAAAAAAAAAAAABw")))
+        .with_max_records(1)
+        .with_batch_size(1)
+        .with_topics(FetchTopic::group([(world.0["t"], Default::default())]))
 }
 
 /// Needs the session of a fetch.
@@ -40,25 +46,16 @@ fn acknowledge() -> Row {
         name: "ShareAcknowledge 2",
         rights: READ_BOTH.split(", ").collect(),
         ask: Box::new(|client, world| {
-            client.call(2, &fetch(world));
-            let ShareFetchRequest {
-                group_id,
-                member_id,
-                mut topics,
-                ..
-            } = fetch(world);
-            topics[0].partitions[0].acknowledgement_batches =
-                vec![new!(AcknowledgementBatch acknowledge_types: vec![1])];
-            codes(&client.call(
-                2,
-                &ShareAcknowledgeRequest {
-                    group_id,
-                    member_id,
-                    topics,
-                    share_session_epoch: 1,
-                    is_renew_ack: false,
-                },
-            ))
+            let fetch = fetch(world);
+            client.call(2, &fetch);
+            let batch = new!(AcknowledgementBatch acknowledge_types: vec![1]);
+            let partition = new!(AcknowledgePartition acknowledgement_batches: vec![batch]);
+            let request = ShareAcknowledgeRequest::default()
+                .with_group_id(fetch.group_id)
+                .with_member_id(fetch.member_id)
+                .with_share_session_epoch(1)
+                .with_topics(AcknowledgeTopic::group([(world.0["t"], partition)]));
+            codes(&client.call(2, &request))
         }),
     }
 }
@@ -80,8 +77,12 @@ pub fn rows() -> Vec<Row> {
             "DescribeShareGroupOffsets 1",
             "DESCRIBE group s, DESCRIBE topic t",
             |_| {
-                let topic = new!(WantedTopic topic_name: text("t"), partitions: vec![0]);
-                let group = new!(WantedOffsets group_id: text("s"), topics: Some(vec![topic]));
+                let topic = DescribeShareGroupOffsetsRequestTopic::default()
+                    .with_topic_name(topic_name("t"))
+                    .with_partitions(vec![0]);
+                let group = DescribeShareGroupOffsetsRequestGroup::default()
+                    .with_group_id(text("s").into())
+                    .with_topics(Some(vec![topic]));
                 new!(DescribeShareGroupOffsetsRequest groups: vec![group])
             },
         ),

@@ -3,13 +3,19 @@
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::ShareGroupHeartbeatRequest;
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
+use kafka_protocol::messages::share_fetch_request::{
+    AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
+};
+use kafka_protocol::messages::{
+    DescribeShareGroupOffsetsRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
+};
 use klamm_base::ErrorCode;
-use klamm_protocol::fields::ByTopic;
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
 use klamm_protocol::record::owned::{Record, decode};
-use klamm_protocol::share::*;
 
 use crate::support::Client;
 use crate::support::cluster::Cluster;
@@ -358,22 +364,16 @@ fn deleted_records_get_no_dead_letters() {
 fn oversized_and_repeated_lists_are_rejected_with_their_limit() {
     let broker = queue(&[]);
     let mut client = Client::connect(broker.address());
-    let many = ShareFetchRequest {
-        group_id: Some(text(GROUP)),
-        member_id: Some(text("m")),
-        forgotten_topics_data: ByTopic::group((0..30_000).map(|n| (Default::default(), n))),
-        ..Default::default()
-    };
-    let entry = PartitionAcknowledgements {
-        partition_index: 0,
-        acknowledgement_batches: vec![AcknowledgementBatch::default()],
-    };
-    let repeated = ShareFetchRequest {
-        share_session_epoch: 1,
-        topics: ByTopic::group(vec![(Default::default(), entry); 2]),
-        forgotten_topics_data: Vec::new(),
-        ..many.clone()
-    };
+    let request = ShareFetchRequest::default()
+        .with_group_id(Some(text(GROUP).into()))
+        .with_member_id(Some(text("m")));
+    let forgotten = ForgottenTopic::default().with_partitions((0..30_000).collect());
+    let many = request.clone().with_forgotten_topics_data(vec![forgotten]);
+    let entry = FetchPartition::default()
+        .with_acknowledgement_batches(vec![AcknowledgementBatch::default()]);
+    let repeated = request
+        .with_share_session_epoch(1)
+        .with_topics(vec![FetchTopic::default().with_partitions(vec![entry; 2])]);
     let subscription = ShareGroupHeartbeatRequest::default()
         .with_group_id(text(GROUP).into())
         .with_member_id(text("m"))
@@ -392,15 +392,16 @@ fn oversized_and_repeated_lists_are_rejected_with_their_limit() {
             "{error:?}"
         );
     }
-    let topic = WantedTopic {
-        topic_name: text("jobs"),
-        partitions: vec![0; 1000],
-    };
-    let groups = vec![WantedOffsets {
-        group_id: text(GROUP),
-        topics: Some(vec![topic; 100]),
-    }];
-    let described = client.call(1, &DescribeShareGroupOffsetsRequest { groups });
+    let topic = DescribeShareGroupOffsetsRequestTopic::default()
+        .with_topic_name(topic_name("jobs"))
+        .with_partitions(vec![0; 1000]);
+    let group = DescribeShareGroupOffsetsRequestGroup::default()
+        .with_group_id(text(GROUP).into())
+        .with_topics(Some(vec![topic; 100]));
+    let described = client.call(
+        1,
+        &DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]),
+    );
     let topics = described.groups[0].topics.iter();
     assert_eq!(topics.map(|it| it.partitions.len()).sum::<usize>(), 1);
 }

@@ -10,9 +10,6 @@ use bytes::{Buf, Bytes, TryGetError};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::VersionRange;
 use kafka_protocol::protocol::buf::ByteBuf;
-use klamm_protocol::share::{
-    DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
-};
 use klamm_protocol::share_state::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,

@@ -7,16 +7,17 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+};
+use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{
     FindCoordinatorRequest, IncrementalAlterConfigsRequest, MetadataRequest,
-    ShareGroupHeartbeatRequest,
+    ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
 };
 use klamm_base::ErrorCode;
 use klamm_protocol::ApiRequest;
-use klamm_protocol::fields::ByTopic;
-use klamm_protocol::share::{
-    AcknowledgementBatch, PartitionAcknowledgements, ShareAcknowledgeRequest, ShareFetchRequest,
-};
+use klamm_protocol::share::ShareTopic;
 use uuid::Uuid;
 
 use super::waiting::eventually;
@@ -178,19 +179,6 @@ impl Session {
         }
     }
 
-    fn topics(
-        &self,
-        acknowledgement_batches: Vec<AcknowledgementBatch>,
-    ) -> Vec<ByTopic<PartitionAcknowledgements>> {
-        ByTopic::group([(
-            self.topic_id,
-            PartitionAcknowledgements {
-                partition_index: self.partition,
-                acknowledgement_batches,
-            },
-        )])
-    }
-
     /// Returns the offsets and delivery counts of the acquired records.
     pub fn fetch(
         &mut self,
@@ -198,25 +186,24 @@ impl Session {
         max_wait_ms: i32,
     ) -> Result<Vec<(i64, i16)>, ErrorCode> {
         self.epoch += 1;
-        let request = ShareFetchRequest {
-            group_id: Some(text(GROUP)),
-            member_id: Some(text(&self.member)),
-            share_session_epoch: self.epoch,
-            max_wait_ms,
-            min_bytes: 1,
-            max_records,
-            batch_size: max_records,
-            share_acquire_mode: 1,
-            topics: self.topics(Vec::new()),
-            ..Default::default()
-        };
+        let partition = FetchPartition::default().with_partition_index(self.partition);
+        let request = ShareFetchRequest::default()
+            .with_group_id(Some(text(GROUP).into()))
+            .with_member_id(Some(text(&self.member)))
+            .with_share_session_epoch(self.epoch)
+            .with_max_wait_ms(max_wait_ms)
+            .with_min_bytes(1)
+            .with_max_records(max_records)
+            .with_batch_size(max_records)
+            .with_share_acquire_mode(1)
+            .with_topics(FetchTopic::group([(self.topic_id, partition)]));
         let response = call(&mut self.client, 2, &request)?;
         result(response.error_code)?;
         self.throttle_ms = response.throttle_time_ms;
         let mut records = Vec::new();
-        for (_, partition) in ByTopic::each(&response.responses) {
+        for partition in response.responses.iter().flat_map(|it| &it.partitions) {
             result(partition.error_code)?;
-            self.batches = partition.records.clone();
+            self.batches = partition.records.clone().unwrap_or_default();
             for it in &partition.acquired_records {
                 records.extend(
                     (it.first_offset..=it.last_offset).map(|offset| (offset, it.delivery_count)),
@@ -238,18 +225,20 @@ impl Session {
     /// Sends offsets with the types of their acknowledgements.
     pub fn acknowledge(&mut self, records: &[(i64, i8)]) -> Result<(), ErrorCode> {
         self.epoch += 1;
-        let batches = records.iter().map(|&(offset, kind)| AcknowledgementBatch {
-            first_offset: offset,
-            last_offset: offset,
-            acknowledge_types: vec![kind],
+        let batches = records.iter().map(|&(offset, kind)| {
+            AcknowledgementBatch::default()
+                .with_first_offset(offset)
+                .with_last_offset(offset)
+                .with_acknowledge_types(vec![kind])
         });
-        let request = ShareAcknowledgeRequest {
-            group_id: Some(text(GROUP)),
-            member_id: Some(text(&self.member)),
-            share_session_epoch: self.epoch,
-            is_renew_ack: false,
-            topics: self.topics(batches.collect()),
-        };
+        let partition = AcknowledgePartition::default()
+            .with_partition_index(self.partition)
+            .with_acknowledgement_batches(batches.collect());
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(text(GROUP).into()))
+            .with_member_id(Some(text(&self.member)))
+            .with_share_session_epoch(self.epoch)
+            .with_topics(AcknowledgeTopic::group([(self.topic_id, partition)]));
         let response = call(&mut self.client, 2, &request)?;
         result(response.error_code)?;
         result(response.responses[0].partitions[0].error_code)

@@ -35,9 +35,6 @@ pub(super) mod requests {
     pub use klamm_protocol::repair::ReadReplicaRequest;
     pub use klamm_protocol::restores::{DescribeRestoreRequest, RestoreTopicRequest};
     pub use klamm_protocol::session::DescribeSessionRequest;
-    pub use klamm_protocol::share::{
-        DescribeShareGroupOffsetsRequest, ShareAcknowledgeRequest, ShareFetchRequest,
-    };
     pub use klamm_protocol::share_state::{
         DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
         ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,

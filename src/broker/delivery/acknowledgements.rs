@@ -2,8 +2,10 @@
 
 use std::ops::Range;
 
+use kafka_protocol::messages::share_fetch_request::AcknowledgementBatch;
+
 use klamm_base::ids::Offset;
-use klamm_protocol::share::{AcknowledgementBatch, GAP, REJECT, RENEW};
+use klamm_protocol::share::{GAP, REJECT, RENEW};
 
 /// The acknowledgements of a request as ranges of one type each. `None` if they are malformed.
 pub fn ranges(

@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
+use kafka_protocol::messages::share_fetch_response::AcquiredRecords;
 use kafka_protocol::protocol::StrBytes;
 
 use klamm_base::ids::Offset;
-use klamm_protocol::share::AcquiredRecords;
 
 /// A fetch of a member.
 pub struct Demand {
@@ -31,11 +31,12 @@ impl Demand {
             Some(last) if (last.last_offset + 1, last.delivery_count) == (offsets.start, count) => {
                 last.last_offset = offsets.end - 1
             }
-            _ => acquired.push(AcquiredRecords {
-                first_offset: offsets.start,
-                last_offset: offsets.end - 1,
-                delivery_count: count,
-            }),
+            _ => acquired.push(
+                AcquiredRecords::default()
+                    .with_first_offset(offsets.start)
+                    .with_last_offset(offsets.end - 1)
+                    .with_delivery_count(count),
+            ),
         }
     }
 }

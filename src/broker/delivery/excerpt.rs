@@ -5,13 +5,13 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use kafka_protocol::messages::share_fetch_response::AcquiredRecords;
 
 use super::labels::with_body;
 use klamm_base::ids::Offset;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::batches::{Batch, batches};
 use klamm_protocol::record::retain::retain_offsets;
-use klamm_protocol::share::AcquiredRecords;
 
 /// Batches, and the records in them that a member has acquired, in offset order.
 pub struct Excerpt {

@@ -1,6 +1,11 @@
 //! Repairs the state of a share partition after its log or the share coordinator has lost records
 //! (decision 0021).
 
+use kafka_protocol::messages::DescribeShareGroupOffsetsRequest;
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
+
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
@@ -18,7 +23,6 @@ use klamm_coordinator::group::request::GroupRequest;
 use klamm_coordinator::group::share::group::ShareGroup;
 use klamm_coordinator::share_state::shard::NO_START;
 use klamm_protocol::peer::Purpose;
-use klamm_protocol::share::{DescribeShareGroupOffsetsRequest, WantedOffsets, WantedTopic};
 use klamm_protocol::share_state::{INITIALIZE, PartitionState, READ};
 
 /// Reads the state. If it is lost, the group begins again at the first record, because any may be unprocessed.
@@ -71,15 +75,13 @@ async fn group_expects_state(broker: &Broker, partition: &SharePartition) -> Opt
             topics.any(|it| it.topic_id == key.topic_id && it.partitions.contains(&key.partition)),
         );
     }
-    let request = DescribeShareGroupOffsetsRequest {
-        groups: vec![WantedOffsets {
-            group_id: key.group.clone(),
-            topics: Some(vec![WantedTopic {
-                topic_name: owned(&partition.log.name().topic),
-                partitions: vec![key.partition],
-            }]),
-        }],
-    };
+    let topic = DescribeShareGroupOffsetsRequestTopic::default()
+        .with_topic_name(owned(&partition.log.name().topic).into())
+        .with_partitions(vec![key.partition]);
+    let group = DescribeShareGroupOffsetsRequestGroup::default()
+        .with_group_id(key.group.clone().into())
+        .with_topics(Some(vec![topic]));
+    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
     // The answer needs the connections for the state. On one of those, two nodes could wait for each other.
     let connection = broker
         .peers

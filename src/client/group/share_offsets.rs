@@ -7,9 +7,11 @@ use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
-    DeleteShareGroupOffsetsResponse,
+    DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest,
+    DescribeShareGroupOffsetsResponse,
 };
 
 use super::admin::refused;
@@ -23,9 +25,7 @@ use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::lag::HeldRecords;
 use klamm_base::unaccepted::Totals;
 use klamm_network::connection::ClientError;
-use klamm_protocol::share::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, WantedOffsets,
-};
+use klamm_protocol::share::QueueDetails;
 use klamm_protocol::share_state::Unaccepted;
 
 /// The progress of a share group in the partitions that it has begun to read.
@@ -54,12 +54,11 @@ impl Client {
         group: &'a str,
     ) -> BoxFuture<'a, Result<ShareOffsets, ClientError>> {
         Box::pin(async move {
-            let request = |_| DescribeShareGroupOffsetsRequest {
-                groups: vec![WantedOffsets {
-                    group_id: group_id(group).0,
-                    topics: None,
-                }],
-            };
+            let wanted = DescribeShareGroupOffsetsRequestGroup::default()
+                .with_group_id(group_id(group))
+                .with_topics(None);
+            let request =
+                |_| DescribeShareGroupOffsetsRequest::default().with_groups(vec![wanted.clone()]);
             let check = |response: &DescribeShareGroupOffsetsResponse| {
                 response.groups.iter().try_for_each(|row| {
                     refused(group, row.error_code, row.error_message.as_deref())?;
@@ -75,15 +74,19 @@ impl Client {
             let mut offsets = ShareOffsets::default();
             for topic in response.groups.iter().flat_map(|it| &it.topics) {
                 for row in topic.partitions.iter().filter(|it| it.start_offset >= 0) {
-                    let partition = TopicPartition::new(&*topic.topic_name, row.partition_index);
+                    let partition = TopicPartition::new(&**topic.topic_name, row.partition_index);
+                    let details = QueueDetails::of(row).map_err(|_| ClientError::Incomplete {
+                        api: "DescribeShareGroupOffsets",
+                        missing: format!("valid details of partition {partition}"),
+                    })?;
                     offsets
                         .lags
                         .extend((row.lag >= 0).then(|| (partition.clone(), row.lag)));
-                    if let Some(queue) = &row.queue {
+                    if let Some(queue) = &details.queue {
                         offsets.held.insert(partition.clone(), queue.held());
                     }
-                    if !row.unaccepted.is_empty() {
-                        let totals = Unaccepted::totals(&row.unaccepted);
+                    if !details.unaccepted.is_empty() {
+                        let totals = Unaccepted::totals(&details.unaccepted);
                         offsets.unaccepted.insert(partition.clone(), totals);
                     }
                     offsets.starts.insert(

@@ -5,6 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::error::ParseResponseErrorCode;
+use kafka_protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+};
+use kafka_protocol::messages::share_acknowledge_response::ShareAcknowledgeTopicResponse;
+use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use kafka_protocol::messages::share_fetch_response::{
+    AcquiredRecords, PartitionData, ShareFetchableTopicResponse,
+};
+use kafka_protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::{Instant, sleep_until};
 
@@ -13,17 +22,14 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::{TopicId, TopicPartition};
 use klamm_base::time::millis;
 use klamm_network::connection::{ClientError, Connection};
-use klamm_protocol::fields::ByTopic;
 use klamm_protocol::record::owned::{Record, decode};
-use klamm_protocol::share::{
-    AcknowledgementBatch, AcquiredRecords, FetchedPartition, PartitionAcknowledgements,
-    RECORD_LIMIT, ShareAcknowledgeRequest, ShareFetchRequest,
-};
-use klamm_protocol::share::{GAP, RELEASE, RENEW};
+use klamm_protocol::share::{GAP, RECORD_LIMIT, RELEASE, RENEW, ShareTopic};
 
 const MAX_BYTES: i32 = 16 << 20;
 /// The shortest lock that a broker can be configured with.
 const LOCK_MIN: Duration = Duration::from_secs(1);
+/// The first version of ShareAcknowledge that has `is_renew_ack`.
+const RENEWAL_SINCE: i16 = 2;
 
 pub(super) type PartitionId = (TopicId, i32);
 
@@ -79,22 +85,26 @@ impl Session {
         max_wait: Duration,
     ) -> Result<(Vec<Jobs>, Option<ClientError>), ClientError> {
         let added = partitions.difference(&self.partitions);
-        let added = added.map(|&(topic, number)| (topic, entry(number, Vec::new())));
+        let added = added.map(|&(topic, number)| {
+            (
+                topic,
+                FetchPartition::default().with_partition_index(number),
+            )
+        });
+        let forgotten = self.partitions.difference(partitions).copied();
         let epoch = self.epoch.take().expect("the session is usable");
-        let request = ShareFetchRequest {
-            group_id: Some(self.group.clone()),
-            member_id: Some(self.member.clone()),
-            share_session_epoch: epoch,
-            max_wait_ms: max_wait.as_millis() as i32,
-            min_bytes: 1,
-            max_bytes: MAX_BYTES,
-            max_records,
-            batch_size: max_records,
-            share_acquire_mode: RECORD_LIMIT,
-            is_renew_ack: false,
-            topics: ByTopic::group(added),
-            forgotten_topics_data: ByTopic::group(self.partitions.difference(partitions).copied()),
-        };
+        let request = ShareFetchRequest::default()
+            .with_group_id(Some(self.group.clone().into()))
+            .with_member_id(Some(self.member.clone()))
+            .with_share_session_epoch(epoch)
+            .with_max_wait_ms(max_wait.as_millis() as i32)
+            .with_min_bytes(1)
+            .with_max_bytes(MAX_BYTES)
+            .with_max_records(max_records)
+            .with_batch_size(max_records)
+            .with_share_acquire_mode(RECORD_LIMIT)
+            .with_topics(FetchTopic::group(added))
+            .with_forgotten_topics_data(ForgottenTopic::group(forgotten));
         let version = self.connection.version_of::<ShareFetchRequest>()?;
         let response = (self.connection.send_waiting(&request, version, max_wait)).await?;
         self.answered(
@@ -106,7 +116,7 @@ impl Session {
         self.partitions.clone_from(partitions);
         self.lock_duration = millis(response.acquisition_lock_timeout_ms).max(LOCK_MIN);
         let (mut jobs, mut error) = (Vec::new(), None);
-        for (topic_id, part) in ByTopic::each(&response.responses) {
+        for (topic_id, part) in ShareFetchableTopicResponse::each(&response.responses) {
             let Some(name) = names.get(&topic_id) else {
                 continue;
             };
@@ -136,29 +146,34 @@ impl Session {
         batches: Vec<Vec<AcknowledgementBatch>>,
         is_renew_ack: bool,
     ) -> Result<(), ClientError> {
-        let topics = jobs.iter().zip(batches);
-        let topics =
-            topics.map(|(it, batches)| (it.topic_id, entry(it.partition.partition, batches)));
+        let topics = jobs.iter().zip(batches).map(|(it, batches)| {
+            let partition = AcknowledgePartition::default()
+                .with_partition_index(it.partition.partition)
+                .with_acknowledgement_batches(batches);
+            (it.topic_id, partition)
+        });
         // A failed renewal has ended the session.
         let Some(epoch) = self.epoch.take() else {
             return self.check(ErrorCode::ShareSessionNotFound.code(), &None);
         };
-        let request = ShareAcknowledgeRequest {
-            group_id: Some(self.group.clone()),
-            member_id: Some(self.member.clone()),
-            share_session_epoch: epoch,
-            is_renew_ack,
-            topics: ByTopic::group(topics),
-        };
+        let version = self.connection.version_of::<ShareAcknowledgeRequest>()?;
+        // An older broker rejects the renewal, but keeps the session.
+        let is_renew_ack = is_renew_ack && version >= RENEWAL_SINCE;
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(self.group.clone().into()))
+            .with_member_id(Some(self.member.clone()))
+            .with_share_session_epoch(epoch)
+            .with_is_renew_ack(is_renew_ack)
+            .with_topics(AcknowledgeTopic::group(topics));
         sleep_until(self.throttled_until).await;
-        let response = self.connection.send(&request).await?;
+        let response = self.connection.send_version(&request, version).await?;
         self.answered(
             epoch,
             response.throttle_time_ms,
             response.error_code,
             &response.error_message,
         )?;
-        ByTopic::each(&response.responses)
+        ShareAcknowledgeTopicResponse::each(&response.responses)
             .try_for_each(|(_, it)| self.check(it.error_code, &it.error_message))
     }
 
@@ -183,21 +198,18 @@ impl Session {
     }
 }
 
-fn entry(
-    partition_index: i32,
-    acknowledgement_batches: Vec<AcknowledgementBatch>,
-) -> PartitionAcknowledgements {
-    PartitionAcknowledgements {
-        partition_index,
-        acknowledgement_batches,
-    }
+fn batch(first_offset: i64, last_offset: i64, kind: i8) -> AcknowledgementBatch {
+    AcknowledgementBatch::default()
+        .with_first_offset(first_offset)
+        .with_last_offset(last_offset)
+        .with_acknowledge_types(vec![kind])
 }
 
 impl Jobs {
     fn read(
         topic_id: TopicId,
         partition: TopicPartition,
-        part: &FetchedPartition,
+        part: &PartitionData,
     ) -> Result<Self, ClientError> {
         let mut acquired = part.acquired_records.clone();
         acquired.sort_by_key(|it| it.first_offset);
@@ -206,7 +218,8 @@ impl Jobs {
             reason,
         };
         let (mut records, mut has_transactions) = (Vec::new(), false);
-        for batch in decode(&part.records, DECOMPRESSED_LIMIT) {
+        let bytes = part.records.clone().unwrap_or_default();
+        for batch in decode(&bytes, DECOMPRESSED_LIMIT) {
             let batch = batch.map_err(|error| damaged(error.to_string()))?;
             for record in batch.records().filter(|_| !batch.header.is_control()) {
                 let record = record.map_err(|error| damaged(error.to_string()))?;
@@ -230,12 +243,8 @@ impl Jobs {
     }
 
     pub(super) fn renewals(&self) -> Vec<AcknowledgementBatch> {
-        let batch = |range: &AcquiredRecords| AcknowledgementBatch {
-            first_offset: range.first_offset,
-            last_offset: range.last_offset,
-            acknowledge_types: vec![RENEW],
-        };
-        self.acquired.iter().map(batch).collect()
+        let renewal = |range: &AcquiredRecords| batch(range.first_offset, range.last_offset, RENEW);
+        self.acquired.iter().map(renewal).collect()
     }
 
     /// `kinds` has the type for each record. Offsets without a record are gaps.
@@ -251,11 +260,7 @@ impl Jobs {
             {
                 last.last_offset = last_offset
             }
-            _ => batches.push(AcknowledgementBatch {
-                first_offset,
-                last_offset,
-                acknowledge_types: vec![kind],
-            }),
+            _ => batches.push(batch(first_offset, last_offset, kind)),
         };
         let mut offsets = self.records.iter().map(|it| it.offset).peekable();
         for range in &self.acquired {
@@ -278,10 +283,11 @@ mod tests {
 
     #[test]
     fn every_acquired_offset_is_acknowledged_once() {
-        let range = |(first_offset, last_offset)| AcquiredRecords {
-            first_offset,
-            last_offset,
-            delivery_count: 1,
+        let range = |(first_offset, last_offset)| {
+            AcquiredRecords::default()
+                .with_first_offset(first_offset)
+                .with_last_offset(last_offset)
+                .with_delivery_count(1)
         };
         let jobs = Jobs {
             partition: TopicPartition::new("t", 0),

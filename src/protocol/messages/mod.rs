@@ -135,8 +135,8 @@ macro_rules! each_request {
             DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
             ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse;
             ShareGroupDescribeRequest => ShareGroupDescribeResponse;
-            ShareFetchRequest => ShareFetchResponse (own);
-            ShareAcknowledgeRequest => ShareAcknowledgeResponse (own);
+            ShareFetchRequest => ShareFetchResponse;
+            ShareAcknowledgeRequest => ShareAcknowledgeResponse;
             AddRaftVoterRequest => AddRaftVoterResponse (until 0);
             RemoveRaftVoterRequest => RemoveRaftVoterResponse;
             UpdateRaftVoterRequest => UpdateRaftVoterResponse;
@@ -147,7 +147,7 @@ macro_rules! each_request {
             ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse (own);
             StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse (own);
             StreamsGroupDescribeRequest => StreamsGroupDescribeResponse (own);
-            DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse (own);
+            DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
             AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
             DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
         }

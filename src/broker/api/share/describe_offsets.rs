@@ -5,8 +5,16 @@
 use std::collections::HashSet;
 
 use futures_util::{StreamExt, stream};
-use kafka_protocol::messages::ListOffsetsRequest;
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as WantedTopic;
+use kafka_protocol::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup as GroupOffsets,
+    DescribeShareGroupOffsetsResponsePartition as PartitionOffset,
+    DescribeShareGroupOffsetsResponseTopic as TopicOffsets,
+};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ListOffsetsRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
@@ -25,11 +33,9 @@ use klamm_coordinator::group::record::owned;
 use klamm_coordinator::group::record::share::TopicsWithState;
 use klamm_coordinator::group::share::topics::BegunTopic;
 use klamm_coordinator::share_state::record::ShareKey;
+use klamm_coordinator::share_state::shard::NO_START;
 use klamm_protocol::peer::Purpose;
-use klamm_protocol::share::{
-    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupOffsets,
-    PartitionOffset, TopicOffsets, WantedOffsets, WantedTopic,
-};
+use klamm_protocol::share::QueueDetails;
 use klamm_protocol::share_state::{PartitionState, SUMMARIZE};
 
 pub fn handle(
@@ -39,24 +45,14 @@ pub fn handle(
     let session = cx.session.clone();
     Reply::later(async move {
         let mut response = DescribeShareGroupOffsetsResponse::default();
-        for WantedOffsets { group_id, topics } in
-            deduplicate(request.groups, |it| it.group_id.clone())
-        {
-            response
-                .groups
-                .push(match describe(&session, &group_id, topics).await {
-                    Ok(topics) => GroupOffsets {
-                        group_id,
-                        topics,
-                        ..Default::default()
-                    },
-                    Err(error) => GroupOffsets {
-                        group_id,
-                        error_code: error.code.code(),
-                        error_message: error.text(),
-                        ..Default::default()
-                    },
-                });
+        for wanted in deduplicate(request.groups, |it| it.group_id.clone()) {
+            let group = match describe(&session, &wanted.group_id, wanted.topics).await {
+                Ok(topics) => GroupOffsets::default().with_topics(topics),
+                Err(error) => GroupOffsets::default()
+                    .with_error_code(error.code.code())
+                    .with_error_message(error.text()),
+            };
+            response.groups.push(group.with_group_id(wanted.group_id));
         }
         response
     })
@@ -78,9 +74,10 @@ async fn describe(
             .iter()
             .filter(|(name, _)| session.may_quietly(Describe, Topic, name));
         visible
-            .map(|(name, begun)| WantedTopic {
-                topic_name: owned(name),
-                partitions: begun.topic.iter().map(|(number, _)| number).collect(),
+            .map(|(name, begun)| {
+                WantedTopic::default()
+                    .with_topic_name(owned(name).into())
+                    .with_partitions(begun.topic.iter().map(|(number, _)| number).collect())
             })
             .collect()
     });
@@ -88,28 +85,32 @@ async fn describe(
     for WantedTopic {
         topic_name,
         mut partitions,
+        ..
     } in wanted
     {
         let allowed = session.check(Describe, Topic, &topic_name);
-        let begun = known.get(&*topic_name).filter(|_| allowed.is_ok());
+        let begun = known.get(topic_name.as_str()).filter(|_| allowed.is_ok());
         // A partition of the group costs two requests to other brokers, so it is described once.
         partitions.retain(|number| begun.is_none_or(|it| seen.insert((it.topic.id, *number))));
         let partitions = stream::iter(partitions).map(|partition_index: i32| async move {
+            let unread = || PartitionOffset::default().with_start_offset(NO_START);
             let result = match begun.filter(|it| it.topic.partition(partition_index).is_some()) {
                 Some(begun) => offset(&session.broker, group, begun, partition_index).await,
-                None => allowed.map(|()| PartitionOffset::default()),
+                None => allowed.map(|()| unread()),
             };
-            PartitionOffset {
-                partition_index,
-                error_code: code_of(&result),
-                ..result.unwrap_or_default()
-            }
+            let code = code_of(&result);
+            result
+                .unwrap_or_else(|_| unread())
+                .with_partition_index(partition_index)
+                .with_error_code(code)
         });
-        topics.push(TopicOffsets {
-            topic_name,
-            topic_id: begun.map_or(Uuid::nil(), |it| it.topic.id),
-            partitions: partitions.buffered(AT_ONCE).collect().await,
-        });
+        let partitions = partitions.buffered(AT_ONCE).collect().await;
+        topics.push(
+            TopicOffsets::default()
+                .with_topic_name(topic_name)
+                .with_topic_id(begun.map_or(Uuid::nil(), |it| it.topic.id))
+                .with_partitions(partitions),
+        );
     }
     Ok(topics)
 }
@@ -137,14 +138,16 @@ async fn offset(
             .max(0)
             .saturating_add(due)
     });
-    Ok(PartitionOffset {
-        start_offset: state.start_offset,
-        leader_epoch: state.leader_epoch,
-        lag,
+    let mut offset = PartitionOffset::default()
+        .with_start_offset(state.start_offset)
+        .with_leader_epoch(state.leader_epoch)
+        .with_lag(lag);
+    let details = QueueDetails {
         queue: state.queue_summary,
         unaccepted: state.unaccepted,
-        ..PartitionOffset::default()
-    })
+    };
+    details.put_into(&mut offset);
+    Ok(offset)
 }
 
 /// `None` if the leader does not answer.

@@ -11,6 +11,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kafka_protocol::messages::share_fetch_request::{FetchTopic, ForgottenTopic};
+use kafka_protocol::messages::{ShareFetchRequest, ShareFetchResponse};
 
 use super::limits::check_partitions;
 use super::response_builder::ResponseBuilder;
@@ -26,14 +28,13 @@ use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::time::millis;
 use klamm_coordinator::group::refusal::require;
-use klamm_protocol::fields::ByTopic;
-use klamm_protocol::share::{RECORD_LIMIT, ShareFetchRequest, ShareFetchResponse};
+use klamm_protocol::share::{RECORD_LIMIT, ShareTopic};
 
 pub fn handle(cx: &Context, request: ShareFetchRequest) -> Reply<ShareFetchResponse> {
-    let refused = |error: ApiError| ShareFetchResponse {
-        error_code: error.code.code(),
-        error_message: error.text(),
-        ..Default::default()
+    let refused = |error: ApiError| {
+        ShareFetchResponse::default()
+            .with_error_code(error.code.code())
+            .with_error_message(error.text())
     };
     let quota = FetchQuota::of_share_fetch(cx);
     let (mut answer, fetch) = match begin(cx, &request, &quota) {
@@ -72,22 +73,26 @@ pub fn handle(cx: &Context, request: ShareFetchRequest) -> Reply<ShareFetchRespo
             match result {
                 Ok(delivery) => {
                     bytes += delivery.records.len();
-                    (part.records, part.acquired_records) = (delivery.records, delivery.acquired);
+                    part.records = Some(delivery.records);
+                    part.acquired_records = delivery.acquired;
                 }
                 Err(error) => part.error_code = error.code(),
             }
         }
         quota.charge_delivered(bytes);
-        ShareFetchResponse {
-            throttle_time_ms: in_millis(throttle),
-            ..answer.finish().await
-        }
+        answer
+            .finish()
+            .await
+            .with_throttle_time_ms(in_millis(throttle))
     })
 }
 
 /// Calls `each` with the log slices in the response, in encoding order.
 pub fn each_slice(response: &ShareFetchResponse, each: &mut dyn FnMut(&Bytes)) {
-    ByTopic::each(&response.responses).for_each(|(_, part)| each(&part.records));
+    let parts = response.responses.iter().flat_map(|it| &it.partitions);
+    parts
+        .filter_map(|part| part.records.as_ref())
+        .for_each(each);
 }
 
 /// Updates the session and applies the acknowledgements. Returns the fetch that remains to be done.
@@ -104,7 +109,7 @@ fn begin(
         &request.forgotten_topics_data,
     )?;
     let acknowledges =
-        ByTopic::each(&request.topics).any(|(_, it)| !it.acknowledgement_batches.is_empty());
+        FetchTopic::each(&request.topics).any(|(_, it)| !it.acknowledgement_batches.is_empty());
     require(
         epoch != OPEN || !acknowledges,
         "The first request of a session cannot acknowledge records.",
@@ -122,7 +127,7 @@ fn begin(
     let (mut added, mut unknown) = (BTreeSet::new(), Vec::new());
     let planned = answer.next_request(epoch, |session| {
         let image = broker.metadata.image();
-        for (topic, part) in ByTopic::each(&request.topics) {
+        for (topic, part) in FetchTopic::each(&request.topics) {
             let id = (topic, part.partition_index);
             // A partition that was just created stays in the session, but not any number of them.
             if session.partitions.len() > image.topics().partition_count() + 1000 {
@@ -131,7 +136,7 @@ fn begin(
                 added.insert(id);
             }
         }
-        for (topic, partition) in ByTopic::each(&request.forgotten_topics_data) {
+        for (topic, partition) in ForgottenTopic::each(&request.forgotten_topics_data) {
             session.partitions.remove(&(topic, *partition));
         }
         (

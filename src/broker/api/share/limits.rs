@@ -2,12 +2,13 @@
 
 use std::collections::HashSet;
 
+use kafka_protocol::messages::share_fetch_request::{FetchTopic, ForgottenTopic};
+
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::metadata::MetadataImage;
 use klamm_coordinator::group::refusal::refuse;
-use klamm_protocol::fields::ByTopic;
-use klamm_protocol::share::PartitionAcknowledgements;
+use klamm_protocol::share::ShareTopic;
 
 /// Partitions that a request may name in addition to all existing ones. They may have been deleted.
 const UNKNOWN_PARTITIONS_MAX: usize = 20_000;
@@ -16,17 +17,17 @@ const UNKNOWN_TOPICS_MAX: usize = 1000;
 
 pub fn check_partitions(
     image: &MetadataImage,
-    topics: &[ByTopic<PartitionAcknowledgements>],
-    forgotten: &[ByTopic<i32>],
+    topics: &[FetchTopic],
+    forgotten: &[ForgottenTopic],
 ) -> Result<(), ApiError> {
-    let count = ByTopic::each(topics)
+    let count = FetchTopic::each(topics)
         .count()
-        .max(ByTopic::each(forgotten).count());
+        .max(ForgottenTopic::each(forgotten).count());
     let existing = image.topics().partition_count();
     check_count(count, existing, UNKNOWN_PARTITIONS_MAX, "partitions")?;
     // Each entry costs a pass over all incomplete records of its partition.
     let mut seen = HashSet::new();
-    for (topic, part) in ByTopic::each(topics) {
+    for (topic, part) in FetchTopic::each(topics) {
         let number = part.partition_index;
         if !part.acknowledgement_batches.is_empty() && !seen.insert((topic, number)) {
             let message = format!(

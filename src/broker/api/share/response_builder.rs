@@ -4,6 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchTopic};
+use kafka_protocol::messages::share_fetch_response::{
+    LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
+};
+use kafka_protocol::messages::{GroupId, ShareFetchResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use super::admit;
@@ -24,11 +29,7 @@ use klamm_coordinator::group::record::owned;
 use klamm_coordinator::group::refusal::require;
 use klamm_coordinator::share_state::record::ShareKey;
 use klamm_network::security::authorizer::Rule;
-use klamm_protocol::fields::ByTopic;
-use klamm_protocol::share::{
-    AcknowledgementBatch, CurrentLeader, FetchedPartition, NodeEndpoint, PartitionAcknowledgements,
-    ShareFetchResponse,
-};
+use klamm_protocol::share::ShareTopic;
 
 /// As in Kafka: the length of a UUID.
 const MEMBER_ID_MAX: usize = 36;
@@ -42,7 +43,7 @@ pub struct ResponseBuilder {
     pub config: Arc<ShareGroupConfig>,
     /// Set if an ACL denies the client to write to the group's dead-letter topic.
     denial: Option<ApiError>,
-    parts: BTreeMap<PartitionId, FetchedPartition>,
+    parts: BTreeMap<PartitionId, PartitionData>,
     /// The write that stores the acknowledgements of each partition.
     writes: Vec<(PartitionId, Arc<SharePartition>, u64)>,
 }
@@ -63,14 +64,25 @@ pub(super) fn dead_letter_denial(session: &Session, topic: &str) -> Option<ApiEr
     Some(ApiError::new(code, message))
 }
 
+/// A partition without records, errors or a new leader.
+fn empty_part(partition: i32) -> PartitionData {
+    let no_leader = LeaderIdAndEpoch::default()
+        .with_leader_id(-1)
+        .with_leader_epoch(-1);
+    PartitionData::default()
+        .with_partition_index(partition)
+        .with_current_leader(no_leader)
+}
+
 impl ResponseBuilder {
     pub fn new(
         cx: &Context,
-        group: &Option<StrBytes>,
+        group: &Option<GroupId>,
         member: &Option<StrBytes>,
     ) -> Result<Self, ApiError> {
         require(group.is_some(), "Invalid group id in the request.")?;
-        let [group, id] = [group, member].map(|it| owned(it.as_deref().unwrap_or_default()));
+        let [group, id] =
+            [group.as_deref(), member.as_ref()].map(|it| owned(it.map_or("", StrBytes::as_str)));
         admit(cx.session, Read, &group)?;
         require(
             (1..=MEMBER_ID_MAX).contains(&id.len()),
@@ -122,21 +134,14 @@ impl ResponseBuilder {
     }
 
     /// Adds a partition to the response if it is not there yet.
-    pub fn part(&mut self, id: PartitionId) -> &mut FetchedPartition {
-        let part = self.parts.entry(id).or_default();
-        part.partition_index = id.1;
-        part
+    pub fn part(&mut self, id: PartitionId) -> &mut PartitionData {
+        self.parts.entry(id).or_insert_with(|| empty_part(id.1))
     }
 
     /// The last request of a session also releases the records that it does not acknowledge.
-    pub fn acknowledge(
-        &mut self,
-        topics: &[ByTopic<PartitionAcknowledgements>],
-        may_renew: bool,
-        epoch: i32,
-    ) {
+    pub fn acknowledge(&mut self, topics: &[FetchTopic], may_renew: bool, epoch: i32) {
         for (topic, sent) in
-            ByTopic::each(topics).filter(|(_, it)| !it.acknowledgement_batches.is_empty())
+            FetchTopic::each(topics).filter(|(_, it)| !it.acknowledgement_batches.is_empty())
         {
             let id = (topic, sent.partition_index);
             let result = self.acknowledge_one(id, &sent.acknowledgement_batches, may_renew);
@@ -181,20 +186,15 @@ impl ResponseBuilder {
         for (id, partition, write) in std::mem::take(&mut self.writes) {
             if let Err(error) = partition.wait_stored(write).await {
                 // The locks of the new records were lost as well.
-                *self.part(id) = FetchedPartition {
-                    partition_index: id.1,
-                    acknowledge_error_code: error.code(),
-                    ..FetchedPartition::default()
-                };
+                *self.part(id) = empty_part(id.1).with_acknowledge_error_code(error.code());
             }
         }
         let node_endpoints = self.add_leaders();
-        ShareFetchResponse {
-            acquisition_lock_timeout_ms: self.config.record_lock_duration_ms,
-            responses: ByTopic::group(self.parts.into_iter().map(|(id, part)| (id.0, part))),
-            node_endpoints,
-            ..ShareFetchResponse::default()
-        }
+        let parts = self.parts.into_iter().map(|(id, part)| (id.0, part));
+        ShareFetchResponse::default()
+            .with_acquisition_lock_timeout_ms(self.config.record_lock_duration_ms)
+            .with_responses(ShareFetchableTopicResponse::group(parts))
+            .with_node_endpoints(node_endpoints)
     }
 
     /// Names the leaders of partitions that have moved, and returns their addresses.
@@ -211,19 +211,19 @@ impl ResponseBuilder {
                     .topic_by_id(*topic)
                     .and_then(|it| it.partition(*number))
             {
-                part.current_leader = CurrentLeader {
-                    leader_id: partition.leader,
-                    leader_epoch: partition.leader_epoch,
-                };
+                part.current_leader = LeaderIdAndEpoch::default()
+                    .with_leader_id(partition.leader)
+                    .with_leader_epoch(partition.leader_epoch);
                 ids.push(partition.leader);
             }
         }
         leaders(&self.session, &image, ids)
-            .map(|it| NodeEndpoint {
-                node_id: it.id,
-                host: it.host,
-                port: it.port,
-                rack: it.rack,
+            .map(|it| {
+                NodeEndpoint::default()
+                    .with_node_id(it.id.into())
+                    .with_host(it.host)
+                    .with_port(it.port)
+                    .with_rack(it.rack)
             })
             .collect()
     }

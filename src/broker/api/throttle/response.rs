@@ -20,9 +20,6 @@ use klamm_protocol::peer::*;
 use klamm_protocol::repair::ReadReplicaResponse;
 use klamm_protocol::restores::{DescribeRestoreResponse, RestoreTopicResponse};
 use klamm_protocol::session::DescribeSessionResponse;
-use klamm_protocol::share::{
-    DescribeShareGroupOffsetsResponse, ShareAcknowledgeResponse, ShareFetchResponse,
-};
 use klamm_protocol::share_state::StateResponse;
 use klamm_protocol::streams::{StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse};
 use klamm_protocol::voters::AlterVoterResponse;

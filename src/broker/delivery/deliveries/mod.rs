@@ -27,6 +27,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_protocol::messages::share_fetch_response::AcquiredRecords;
 use kafka_protocol::protocol::StrBytes;
 
 use self::admission::Admission;
@@ -41,7 +42,6 @@ use klamm_base::time::{Mono, millis};
 use klamm_base::unaccepted::Reason;
 use klamm_coordinator::group::refusal::refuse;
 use klamm_coordinator::share_state::batches::combine;
-use klamm_protocol::share::AcquiredRecords;
 use klamm_protocol::share::{GAP, REJECT, RELEASE, RENEW};
 use klamm_protocol::share_state::{PartitionState, StateBatch};
 

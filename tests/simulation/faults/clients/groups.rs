@@ -5,8 +5,12 @@ use std::net::SocketAddr;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use kafka_protocol::messages::share_fetch_request::{
+    AcknowledgementBatch, FetchPartition, FetchTopic,
+};
 use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, OffsetCommitRequest, ShareGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatRequest, OffsetCommitRequest, ShareFetchRequest,
+    ShareGroupHeartbeatRequest,
 };
 use uuid::Uuid;
 
@@ -17,8 +21,7 @@ use crate::faults::wire::{Attempt, Coordinator, Failure, check, text, topic_in};
 use klamm_base::ErrorCode;
 use klamm_base::ids::Offset;
 use klamm_client::cluster::topic_name;
-use klamm_protocol::fields::ByTopic;
-use klamm_protocol::share::{AcknowledgementBatch, PartitionAcknowledgements, ShareFetchRequest};
+use klamm_protocol::share::ShareTopic;
 
 pub const GROUP: &str = "readers";
 pub const SHARE_GROUP: &str = "workers";
@@ -159,23 +162,20 @@ impl ShareMember {
         let topic =
             topic_in(&client.wire.view.metadata.borrow(), Topic::Queue).map(|it| it.topic_id);
         let topic = topic.ok_or(Failure::Other("the topic is unknown".into()))?;
-        let acknowledgements = PartitionAcknowledgements {
-            partition_index: Self::PARTITION.1,
-            acknowledgement_batches: std::mem::take(&mut session.acquired),
-        };
+        let acknowledgements = FetchPartition::default()
+            .with_partition_index(Self::PARTITION.1)
+            .with_acknowledgement_batches(std::mem::take(&mut session.acquired));
         // The other worker then gets the next jobs of these keys.
         let only_acknowledges = self.has_jobs && client.random.chance(3);
-        let request = ShareFetchRequest {
-            group_id: Some(text(self.group)),
-            member_id: Some(text(&session.member)),
-            share_session_epoch: session.epoch,
-            max_wait_ms: 50,
-            min_bytes: 1,
-            max_records: if only_acknowledges { 0 } else { 50 },
-            batch_size: 50,
-            topics: ByTopic::group([(topic, acknowledgements)]),
-            ..Default::default()
-        };
+        let request = ShareFetchRequest::default()
+            .with_group_id(Some(text(self.group).into()))
+            .with_member_id(Some(text(&session.member)))
+            .with_share_session_epoch(session.epoch)
+            .with_max_wait_ms(50)
+            .with_min_bytes(1)
+            .with_max_records(if only_acknowledges { 0 } else { 50 })
+            .with_batch_size(50)
+            .with_topics(FetchTopic::group([(topic, acknowledgements)]));
         let accepted = std::mem::take(&mut session.accepted);
         let (recorder, from) = (client.recorder.clone(), client.recorder.now());
         let note_accepted = |until| {
@@ -186,10 +186,10 @@ impl ShareMember {
         note_accepted(None);
         let response = client.wire.send(session.leader, 1, &request).await?;
         check("ShareFetch", response.error_code)?;
-        for (_, partition) in ByTopic::each(&response.responses) {
+        for partition in response.responses.iter().flat_map(|it| &it.partitions) {
             note_accepted((partition.acknowledge_error_code == 0).then(|| recorder.now()));
             check("ShareFetch", partition.error_code)?;
-            let batches = batches(&partition.records)?;
+            let batches = batches(&partition.records.clone().unwrap_or_default())?;
             for range in &partition.acquired_records {
                 let offsets = range.first_offset..=range.last_offset;
                 let records = batches.iter().flat_map(records_of);
@@ -211,15 +211,17 @@ impl ShareMember {
                         is_rejected,
                     });
                 }
-                session.acquired.push(AcknowledgementBatch {
-                    first_offset: range.first_offset,
-                    last_offset: range.last_offset,
-                    acknowledge_types: vec![match (fails, is_rejected) {
-                        (true, _) => RELEASE,
-                        (_, true) => REJECT,
-                        _ => ACCEPT,
-                    }],
-                });
+                let kind = match (fails, is_rejected) {
+                    (true, _) => RELEASE,
+                    (_, true) => REJECT,
+                    _ => ACCEPT,
+                };
+                session.acquired.push(
+                    AcknowledgementBatch::default()
+                        .with_first_offset(range.first_offset)
+                        .with_last_offset(range.last_offset)
+                        .with_acknowledge_types(vec![kind]),
+                );
             }
         }
         session.epoch += 1;

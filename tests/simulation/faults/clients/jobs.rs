@@ -1,5 +1,8 @@
 //! An operator who skips jobs of the share group, and asks how many have ended.
 
+use kafka_protocol::messages::DescribeShareGroupOffsetsRequest;
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+
 use super::client::Client;
 use super::groups::SHARE_GROUP;
 use crate::faults::history::{Account, Skip, Span};
@@ -7,7 +10,7 @@ use crate::faults::plan::{Partition, Topic};
 use crate::faults::wire::{Attempt, Coordinator, check, text};
 use klamm_base::ErrorCode;
 use klamm_protocol::jobs::{DescribeJobsRequest, SkipJobRequest};
-use klamm_protocol::share::{DescribeShareGroupOffsetsRequest, WantedOffsets};
+use klamm_protocol::share::QueueDetails;
 use klamm_protocol::share_state::Unaccepted;
 
 const PARTITION: Partition = Partition(Topic::Queue, 0);
@@ -49,12 +52,10 @@ pub async fn operate(client: &mut Client) -> Attempt<()> {
 }
 
 pub async fn take_account(client: &mut Client) -> Attempt<()> {
-    let request = DescribeShareGroupOffsetsRequest {
-        groups: vec![WantedOffsets {
-            group_id: text(SHARE_GROUP),
-            topics: None,
-        }],
-    };
+    let wanted = DescribeShareGroupOffsetsRequestGroup::default()
+        .with_group_id(text(SHARE_GROUP).into())
+        .with_topics(None);
+    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![wanted]);
     let asked = client.recorder.now();
     let asking = client
         .wire
@@ -63,12 +64,15 @@ pub async fn take_account(client: &mut Client) -> Attempt<()> {
         check("DescribeShareGroupOffsets", group.error_code)?;
         for row in group.topics.iter().flat_map(|it| &it.partitions) {
             check("DescribeShareGroupOffsets", row.error_code)?;
-            let Some(queue) = &row.queue else { continue };
+            let details = QueueDetails::of(row).expect("the tagged fields are valid");
+            let Some(queue) = &details.queue else {
+                continue;
+            };
             let account = Account {
                 asked,
                 answered: client.recorder.now(),
                 ended: queue.position + i64::from(queue.completed) - queue.due - queue.scheduled,
-                counted: Unaccepted::totals(&row.unaccepted).iter().sum(),
+                counted: Unaccepted::totals(&details.unaccepted).iter().sum(),
             };
             client.recorder.history().accounts.push(account);
         }
