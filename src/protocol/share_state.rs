@@ -1,5 +1,9 @@
 //! The five APIs of the share coordinator (KIP-932). Their messages differ only in which fields of a
 //! partition they have, so they share their types. `KEY` is the api key.
+//!
+//! The kafka-protocol crate has separate types for each of the ten messages. klamm uses one
+//! [`PartitionState`] instead, which also has five tagged fields of its own, and whose batches the
+//! coordinator stores in its records.
 
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};
 use kafka_protocol::protocol::{HeaderVersion, StrBytes, VersionRange};

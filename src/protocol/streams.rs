@@ -1,11 +1,14 @@
-//! Messages of streams groups (KIP-1071), which the kafka-protocol crate lacks.
+//! The heartbeat of streams groups (KIP-1071).
+//!
+//! The group coordinator stores the topology, the endpoints and the tasks in its records, so these
+//! structs need the [`Field`](super::fields::Field) encoding. The kafka-protocol crate has separate
+//! copies of them for the request and the response, which would need a conversion in each heartbeat.
 
 use kafka_protocol::protocol::StrBytes;
 
 use super::fields::{api, fields};
 
 api!(88, 0..=1, StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse);
-api!(89, 0..=1, StreamsGroupDescribeRequest => StreamsGroupDescribeResponse);
 
 fields! {
     /// `None` in a field means that it has not changed.
@@ -115,89 +118,6 @@ fields! {
     TopicPartitions {
         topic: StrBytes,
         partitions: Vec<i32>,
-    }
-
-    StreamsGroupDescribeRequest {
-        group_ids: Vec<StrBytes>,
-        include_authorized_operations: bool,
-        [since 1] include_topology_description: bool,
-    }
-
-    StreamsGroupDescribeResponse {
-        throttle_time_ms: i32,
-        groups: Vec<DescribedGroup>,
-    }
-
-    DescribedGroup {
-        error_code: i16,
-        error_message: Option<StrBytes>,
-        group_id: StrBytes,
-        group_state: StrBytes,
-        group_epoch: i32,
-        assignment_epoch: i32,
-        topology: Option<DescribedTopology>,
-        members: Vec<DescribedMember>,
-        authorized_operations: i32 = i32::MIN,
-        /// klamm stores no descriptions, so it always sends null.
-        [since 1] topology_description: Option<TopologyDescription>,
-        [since 1] topology_description_status: i8,
-        [since 1] assignor_name: Option<StrBytes>,
-    }
-
-    /// The processors of an application (KIP-1331).
-    TopologyDescription {
-        subtopologies: Vec<ProcessorGraph>,
-        global_stores: Vec<GlobalStore>,
-    }
-
-    ProcessorGraph {
-        subtopology_id: StrBytes,
-        nodes: Vec<Processor>,
-    }
-
-    GlobalStore {
-        source: Processor,
-        processor: Processor,
-    }
-
-    Processor {
-        name: StrBytes,
-        node_type: i8,
-        source_topics: Vec<StrBytes>,
-        sink_topic: Option<StrBytes>,
-        stores: Vec<StrBytes>,
-        successors: Vec<StrBytes>,
-    }
-
-    DescribedTopology {
-        epoch: i32,
-        subtopologies: Option<Vec<DescribedSubtopology>>,
-    }
-
-    DescribedSubtopology {
-        subtopology_id: StrBytes,
-        source_topics: Vec<StrBytes>,
-        repartition_sink_topics: Vec<StrBytes>,
-        state_changelog_topics: Vec<TopicInfo>,
-        repartition_source_topics: Vec<TopicInfo>,
-    }
-
-    DescribedMember {
-        member_id: StrBytes,
-        member_epoch: i32,
-        instance_id: Option<StrBytes>,
-        rack_id: Option<StrBytes>,
-        client_id: StrBytes,
-        client_host: StrBytes,
-        topology_epoch: i32,
-        process_id: StrBytes,
-        user_endpoint: Option<Endpoint>,
-        client_tags: Vec<KeyValue>,
-        task_offsets: Vec<TaskOffset>,
-        task_end_offsets: Vec<TaskOffset>,
-        assignment: Assignment,
-        target_assignment: Assignment,
-        is_classic: bool,
     }
 
     Assignment {

@@ -11,9 +11,7 @@ use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
 use kafka_protocol::messages::*;
-use klamm_protocol::streams::{
-    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, Subtopology, Topology,
-};
+use klamm_protocol::streams::{StreamsGroupHeartbeatRequest, Subtopology, Topology};
 
 use crate::authorization::row::{Row, new, row, shown};
 use crate::support::everyday::{text, topic_name};
@@ -178,12 +176,12 @@ pub fn rows() -> Vec<Row> {
         row(
             "StreamsGroupDescribe 0",
             "DESCRIBE group app, DESCRIBE topic t",
-            |_| new!(StreamsGroupDescribeRequest group_ids: vec![text("app")]),
+            |_| new!(StreamsGroupDescribeRequest group_ids: vec![text("app").into()]),
         ),
         shown(
             "StreamsGroupDescribe 1",
             "DESCRIBE group app, DESCRIBE topic t",
-            |_| new!(StreamsGroupDescribeRequest group_ids: vec![text("app")], include_topology_description: true),
+            |_| new!(StreamsGroupDescribeRequest group_ids: vec![text("app").into()], include_topology_description: true),
             |response| {
                 let group = &response.groups[0];
                 let (status, assignor) = (group.topology_description_status, &group.assignor_name);

@@ -14,7 +14,7 @@ use klamm_protocol::share_state::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
 };
-use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
+use klamm_protocol::streams::StreamsGroupHeartbeatRequest;
 use klamm_protocol::{ApiMessage, ApiRequest, shape};
 
 pub use klamm_base::random::Random;

@@ -22,7 +22,7 @@ use klamm_protocol::repair::ReadReplicaResponse;
 use klamm_protocol::restores::{DescribeRestoreResponse, RestoreTopicResponse};
 use klamm_protocol::session::DescribeSessionResponse;
 use klamm_protocol::share_state::StateResponse;
-use klamm_protocol::streams::{StreamsGroupDescribeResponse, StreamsGroupHeartbeatResponse};
+use klamm_protocol::streams::StreamsGroupHeartbeatResponse;
 use klamm_protocol::voters::AlterVoterResponse;
 
 /// A response that may have an error code.

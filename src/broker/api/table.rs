@@ -39,7 +39,7 @@ pub(super) mod requests {
         DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
         ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
     };
-    pub use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest};
+    pub use klamm_protocol::streams::StreamsGroupHeartbeatRequest;
     pub use klamm_protocol::voters::AlterVoterRequest;
 }
 

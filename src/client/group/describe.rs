@@ -6,7 +6,8 @@ use futures_util::future::BoxFuture;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest,
     DescribeGroupsResponse, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
-    consumer_group_describe_response, describe_groups_response,
+    StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, consumer_group_describe_response,
+    describe_groups_response,
 };
 
 use super::admin::refused;
@@ -16,7 +17,6 @@ use crate::coordinator::Coordinated;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
 use klamm_network::connection::ClientError;
-use klamm_protocol::streams::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 
 /// A group with its members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -204,10 +204,8 @@ impl Client {
 
     /// The assignment of a member is the input of its active tasks.
     async fn describe_streams_group(&self, group: &str) -> Result<GroupDescription, ClientError> {
-        let request = |_| StreamsGroupDescribeRequest {
-            group_ids: vec![group_id(group).0],
-            ..Default::default()
-        };
+        let request =
+            |_| StreamsGroupDescribeRequest::default().with_group_ids(vec![group_id(group)]);
         let check = |response: &StreamsGroupDescribeResponse| {
             response
                 .groups

@@ -58,7 +58,7 @@ pub fn encode_response<M: ApiMessage>(
 
 /// Calls `$then!` with all requests that klamm knows, in key order, each with its response. A row
 /// may have a mark:
-/// - `own`: klamm has its own types for this API.
+/// - `own`: klamm has its own types for this API. Their modules give the reasons.
 /// - `until N`: the crate has newer versions than N, which klamm does not implement.
 #[doc(hidden)]
 #[macro_export]
@@ -146,7 +146,7 @@ macro_rules! each_request {
             DeleteShareGroupStateRequest => DeleteShareGroupStateResponse (own);
             ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse (own);
             StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse (own);
-            StreamsGroupDescribeRequest => StreamsGroupDescribeResponse (own);
+            StreamsGroupDescribeRequest => StreamsGroupDescribeResponse;
             DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
             AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
             DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;

@@ -3,6 +3,8 @@
 //! - v1: the assignor (KIP-1357), and the description of the topology (KIP-1331). klamm stores none,
 //!   like a Kafka without a plugin for them.
 
+use kafka_protocol::messages::streams_group_describe_response::DescribedGroup;
+use kafka_protocol::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::deduplicate::deduplicate;
@@ -17,9 +19,6 @@ use klamm_coordinator::group::request::GroupRequest;
 use klamm_coordinator::group::streams::describe::describe;
 use klamm_coordinator::group::streams::group::StreamsGroup;
 use klamm_coordinator::group::streams::topology::topics;
-use klamm_protocol::streams::{
-    DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
-};
 
 /// `topology_description_status` if the client has asked for a description.
 const NOT_STORED: i8 = 1;
@@ -44,12 +43,10 @@ pub fn handle(
                         }
                         group
                     }
-                    Err(error) => DescribedGroup {
-                        group_id,
-                        error_code: error.code.code(),
-                        error_message: error.text(),
-                        ..Default::default()
-                    },
+                    Err(error) => DescribedGroup::default()
+                        .with_group_id(group_id)
+                        .with_error_code(error.code.code())
+                        .with_error_message(error.text()),
                 });
         }
         response

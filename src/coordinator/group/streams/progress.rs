@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_protocol::messages::streams_group_describe_response as described;
 use kafka_protocol::protocol::StrBytes;
 
 use super::tasks::{Role, Task, TaskId};
@@ -77,12 +78,13 @@ impl Progress {
     }
 
     /// The offsets and the end offsets, for StreamsGroupDescribe.
-    pub fn describe(&self) -> [Vec<TaskOffset>; 2] {
+    pub fn describe(&self) -> [Vec<described::TaskOffset>; 2] {
         [&self.offsets, &self.end_offsets].map(|offsets| {
-            let offsets = offsets.iter().map(|((id, partition), offset)| TaskOffset {
-                subtopology_id: id.clone(),
-                partition: *partition,
-                offset: *offset,
+            let offsets = offsets.iter().map(|((id, partition), offset)| {
+                described::TaskOffset::default()
+                    .with_subtopology_id(id.clone())
+                    .with_partition(*partition)
+                    .with_offset(*offset)
             });
             offsets.collect()
         })
