@@ -97,6 +97,12 @@ fn topics(image: &MetadataImage) -> u128 {
     names.len() as u128
 }
 
+/// A new leader writes one entry without records.
+fn after_election(mut image: MetadataImage) -> MetadataImage {
+    image.skip_to(image.offset() + 1);
+    image
+}
+
 #[test]
 fn restart_restores_the_image() {
     simulate(async || {
@@ -108,6 +114,7 @@ fn restart_restores_the_image() {
 
         let quorum = open(&disk, u64::MAX).await.unwrap();
         let restored = quorum.lead().await.unwrap();
+        let image = after_election(image);
         assert_eq!((quorum.key(), &restored), (key, &image));
         let description = quorum.describe();
         assert_eq!(
@@ -165,7 +172,7 @@ fn snapshots_limit_the_log_and_replace_its_entries() {
         assert_eq!(snapshots, 1);
 
         let quorum = open(&disk, 8 << 10).await.unwrap();
-        assert_eq!(quorum.lead().await.unwrap(), image);
+        assert_eq!(quorum.lead().await.unwrap(), after_election(image));
         quorum.shutdown().await;
     });
 }
