@@ -77,8 +77,6 @@ jobs:
           micromamba create -q -y -p /opt/python -c conda-forge "python=$(cat .python-version)" pip
           echo /opt/python/bin >>"$GITHUB_PATH"
       - run: git config --global --add safe.directory "$PWD"
-      # Debian's compiler for the other architecture is older than the one that klamm requires.
-      - run: rustup target add aarch64-unknown-linux-gnu
       - run: packaging/install-tools
       - run: packaging/release --tag "$GITHUB_REF_NAME"
       - run: packaging/test-release

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -11,29 +10,24 @@ from pathlib import Path
 from . import training
 from .project import INSTALL_TOOLS, ROOT, Architecture, output
 
-# Debian's compiler has a standard library for other architectures in a package.
-COMPILERS = ["rustc", "/usr/bin/rustc"]
 
-
-def compiler_for(architecture: Architecture) -> str:
-    for compiler in filter(shutil.which, COMPILERS):
-        library = output(compiler, "--print", "target-libdir", "--target", architecture.target)
-        if any(Path(library.strip()).glob("libstd-*.rlib")):
-            return compiler
-    sys.exit(
-        f"no Rust compiler has the standard library for {architecture.target}; {INSTALL_TOOLS}"
+def rust_libraries(architecture: Architecture) -> Path:
+    return Path(
+        output("rustc", "--print", "target-libdir", "--target", architecture.target).strip()
     )
+
+
+def llvm_profdata(architecture: Architecture) -> Path:
+    return rust_libraries(architecture).parent / "bin/llvm-profdata"
 
 
 def check_tools(architecture: Architecture) -> None:
     """Fails now for what would otherwise fail after the first build."""
-    compiler = compiler_for(architecture)
+    if not any(rust_libraries(architecture).glob("libstd-*.rlib")):
+        sys.exit(f"Rust lacks the standard library for {architecture.target}; {INSTALL_TOOLS}")
     output(architecture.tool("gcc"), "--version")
-    if architecture.is_native:
-        (needed,) = re.findall(r"LLVM version:? (\d+)", output(compiler, "-vV"))
-        (found,) = re.findall(r"LLVM version:? (\d+)", output("llvm-profdata", "--version"))
-        if found != needed:
-            sys.exit(f"llvm-profdata has version {found}, but Rust needs {needed}; {INSTALL_TOOLS}")
+    if architecture.is_native and not llvm_profdata(architecture).exists():
+        sys.exit(f"Rust lacks the component llvm-tools; {INSTALL_TOOLS}")
 
 
 def cargo_build(architecture: Architecture, work: Path, *flags: str) -> Path:
@@ -48,7 +42,6 @@ def cargo_build(architecture: Architecture, work: Path, *flags: str) -> Path:
     target = f"target.{architecture.target}"
     # RUSTFLAGS would replace the flags here and in .cargo/config.toml.
     env = {name: value for name, value in os.environ.items() if not name.endswith("RUSTFLAGS")}
-    env["RUSTC"] = compiler_for(architecture)
     command = [
         *("cargo", "build", "--locked", "--profile", "dist", "--bin", "klamm"),
         *("--target", architecture.target, "--target-dir", str(work)),
@@ -56,9 +49,6 @@ def cargo_build(architecture: Architecture, work: Path, *flags: str) -> Path:
         *("--config", f"{target}.linker='{architecture.tool('gcc')}'"),
         *("--config", "profile.dist.debug=false"),
     ]
-    if env["RUSTC"] != COMPILERS[0]:
-        # Debian's compiler is older than the one that klamm requires.
-        command.append("--ignore-rust-version")
     if subprocess.run(command, cwd=ROOT, env=env).returncode != 0:
         sys.exit(f"klamm does not compile for {architecture.target}")
     return work / architecture.target / "dist/klamm"
@@ -73,7 +63,7 @@ def profile_of(architecture: Architecture, work: Path) -> Path:
     if not profile.exists():
         shutil.rmtree(counts, ignore_errors=True)
         training.train(counting)
-        output("llvm-profdata", "merge", "--output", profile, counts)
+        output(llvm_profdata(architecture), "merge", "--output", profile, counts)
     return profile
 
 
