@@ -19,6 +19,8 @@ JAVA = [
     # The compression libraries otherwise cause warnings in the output that the tests compare.
     "--enable-native-access=ALL-UNNAMED",
     "--sun-misc-unsafe-memory-access=allow",
+    # With a class archive, the JVM logs an error because the JDK's own archive lacks native access.
+    "-Xlog:cds=off",
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
 ]
 JARS = ":".join(sorted(map(str, Path(os.environ["KAFKA_JARS"]).glob("*.jar"))))
