@@ -12,7 +12,6 @@ use openraft::vote::RaftLeaderId;
 use uuid::Uuid;
 
 use super::runtime::Runtime;
-use super::state_machine::StateMachine;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{Applied, Endpoint, RecordBatch, uuid64};
@@ -77,7 +76,6 @@ openraft::declare_raft_types!(
         AsyncRuntime = Runtime,
 );
 
-pub type Raft = openraft::Raft<Meta, StateMachine>;
 pub type Entry = DefaultEntryOf<Meta>;
 pub type LogId = LogIdOf<Meta>;
 pub type Vote = VoteOf<Meta>;

@@ -10,8 +10,9 @@ use tokio::sync::Mutex;
 
 use super::error::{QuorumError, stopped};
 use super::message::SnapshotPart;
-use super::raft::{LogId, Raft, Snapshot, Vote};
+use super::raft::{LogId, Snapshot, Vote};
 use super::snapshot_file::SnapshotDir;
+use super::state_machine::Raft;
 use klamm_base::disk::{DiskFile, OpenMode};
 use klamm_base::tasks::blocking;
 

@@ -27,6 +27,8 @@ use super::snapshot_file::{self, SnapshotDir};
 use klamm_base::metadata::{Applied, MetadataDelta, MetadataImage};
 use klamm_base::tasks::blocking;
 
+pub type Raft = openraft::Raft<Meta, StateMachine>;
+
 /// One change of the metadata.
 #[derive(Clone, Debug)]
 pub struct MetadataChange {
