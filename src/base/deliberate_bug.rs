@@ -53,8 +53,6 @@ pub enum Bug {
     OwnTopicDefaults,
     /// A node whose clock is far from the others deletes by time.
     WrongClockDeletes,
-    /// A member of the quorum continues its lead after a start.
-    LeadContinuesAfterStart,
     /// A controller whose disk hangs keeps the lead.
     HungControllerLeads,
     /// A leader with a full disk keeps its partitions.

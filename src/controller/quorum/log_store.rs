@@ -23,7 +23,7 @@ use super::error::QuorumError;
 use super::log::MetadataLog;
 use super::log::format::next_index;
 use super::log::space::{Room, is_full_disk};
-use super::raft::{Entry, LogId, Meta, Vote, resumes_lead};
+use super::raft::{Entry, LogId, Meta, Vote};
 use super::voter_files::VoterFiles;
 use klamm_base::tasks::blocking;
 
@@ -61,9 +61,8 @@ impl LogStore {
         disks: Arc<DiskWatch>,
     ) -> Self {
         let mut vote = files.vote();
-        // raft does the same with its own copy.
-        if vote.leader_id.node_id == files.key() && !resumes_lead(is_alone.load(Ordering::Relaxed))
-        {
+        // A former leader starts as a candidate. One that is alone is elected again at once.
+        if vote.leader_id.node_id == files.key() && !is_alone.load(Ordering::Relaxed) {
             vote.committed = false;
         }
         Self {

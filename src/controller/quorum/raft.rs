@@ -12,7 +12,6 @@ use openraft::vote::RaftLeaderId;
 use uuid::Uuid;
 
 use super::runtime::Runtime;
-use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{Applied, Endpoint, RecordBatch, uuid64};
 use klamm_network::connection::Address;
@@ -99,12 +98,6 @@ pub fn sole_voter(voter: VoterKey, nodes: BTreeMap<VoterKey, VoterNode>) -> Memb
     Membership::new(vec![BTreeSet::from([voter])], nodes).expect("the voter is one of the nodes")
 }
 
-/// Whether a former leader campaigns for the next term as soon as it starts. Among other members it must
-/// not: its disk may have been set back, and it would write other entries under the ids of the lost ones.
-pub fn resumes_lead(is_alone: bool) -> bool {
-    is_alone || has_bug(Bug::LeadContinuesAfterStart)
-}
-
 /// openraft's timing and log policy.
 ///
 /// openraft's own timers are as good as off, so that an idle node sleeps: `heartbeat.rs` sends
@@ -120,7 +113,9 @@ pub fn config(cluster: &str, is_alone: bool) -> openraft::Config {
         election_timeout_min: DAY_MS,
         election_timeout_max: 2 * DAY_MS,
         enable_elect: false,
-        enable_leader_restore: Some(resumes_lead(is_alone)),
+        // A former leader would campaign for the next term at once. Among other members it must skip
+        // terms first, because its disk may have been set back (`Shared::skip_terms`).
+        enable_leader_restore: Some(is_alone),
         // A leader hands over before it loses its vote.
         removed_leader_step_down: openraft::StepDownPolicy::Never,
         // A disk may be set back. `history.rs` decides whether that is safe.

@@ -30,7 +30,6 @@ use super::receiving::Receiving;
 use super::state_machine::{Raft, StateMachine};
 use super::timeouts::Timeouts;
 use klamm_base::concerns::Concern;
-use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::BrokerId;
 use klamm_base::time::{Clock, Mono};
 use klamm_network::connection::Address;
@@ -193,7 +192,7 @@ impl Shared {
             return;
         };
         tracing::info!("standing for election as leader of the metadata quorum");
-        if !*has_skipped && !self.is_alone() && !has_bug(Bug::LeadContinuesAfterStart) {
+        if !*has_skipped && !self.is_alone() {
             *has_skipped = self.skip_terms(is_transfer).await;
         }
         if !is_transfer && self.is_overtaken() {

@@ -223,21 +223,6 @@ fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
             ),
         ),
         (
-            Bug::LeadContinuesAfterStart,
-            Expected(&["Heal: *the cluster heals: node * is starting"]),
-            plan(
-                3,
-                Auto,
-                &[Settings],
-                &[
-                    &[Aim(Target::Controller), Snapshot(0)],
-                    &[Serve; 6],
-                    &[Snapshot(1), Snapshot(2)],
-                    &[RollBack(0), RollBack(1), RollBack(2)],
-                ],
-            ),
-        ),
-        (
             Bug::CopyReplacesNode,
             Expected(&["a copy of node * serves clients"]),
             plan(
