@@ -37,10 +37,11 @@ pub fn plans() -> Vec<(Bug, Expected, Plan)> {
 /// The seed with which its plan shows a bug.
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
-        Bug::LateMarker | Bug::LostFlushWakeUp | Bug::SharedProducerIds => 1,
-        Bug::DeletionsBeforeOffsets => 2,
-        Bug::IncompleteProducerState => 11,
-        Bug::KeyFreedEarly | Bug::MissingLogIsComplete => 13,
+        Bug::CursorMovesInRefill | Bug::LateMarker | Bug::LostFlushWakeUp => 1,
+        Bug::DeletionsBeforeOffsets | Bug::FollowerServesUncommitted | Bug::SharedProducerIds => 2,
+        Bug::IncompleteProducerState => 19,
+        Bug::KeyFreedEarly => 15,
+        Bug::MissingLogIsComplete => 32,
         _ => 0,
     }
 }
