@@ -13,6 +13,7 @@ use crate::segment::index::NO_LARGEST;
 use crate::time_index;
 use klamm_base::disk::OpenMode;
 use klamm_base::tasks::step_aside;
+use klamm_protocol::record::batch::BatchHeader;
 
 /// Distance of the entries in a rebuilt index, in bytes (Kafka's default for
 /// `index.interval.bytes`).
@@ -50,6 +51,12 @@ impl Segment {
         }
     }
 
+    /// Whether the offset of a stored batch fits into the indexes. No checksum covers it, so it may
+    /// have any value. A read of such a batch reports the damage.
+    pub(super) fn can_index(&self, header: &BatchHeader) -> bool {
+        offset_index::relative_offset(header.last_offset(), self.base_offset).is_some()
+    }
+
     fn rebuild_index_if_damaged(&self) -> Result<(), FileError> {
         let mut index = self.index.lock();
         if !index.damaged {
@@ -69,6 +76,7 @@ impl Segment {
             .map_err(FileError::io("read", &self.path()))?
         {
             match found {
+                Ok((header, _)) if !self.can_index(&header) => {}
                 Ok((header, position)) => index.add(&header, position, INTERVAL, self.base_offset),
                 Err(bad) => {
                     tracing::error!(segment = %self.path().display(), %bad, "the segment is damaged; its index covers only the records before the damage");

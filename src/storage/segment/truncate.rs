@@ -192,7 +192,7 @@ impl Segment {
             .next_header()
             .map_err(FileError::io("read", &self.path()))?
         {
-            if header.max_timestamp > largest.timestamp {
+            if header.max_timestamp > largest.timestamp && self.can_index(&header) {
                 largest = TimestampOffset {
                     timestamp: header.max_timestamp,
                     offset: header.last_offset(),

@@ -78,6 +78,23 @@ fn damaged_base_offset_is_an_error_at_its_batch() {
 }
 
 #[test]
+fn index_is_rebuilt_around_a_base_offset_that_it_cannot_hold() {
+    for wrong in [-1, 1 << 40, i64::MAX, i64::MIN] {
+        let (bench, log) = filled(true);
+        let segment = &log.segments()[1];
+        let (position, base) = batches_of(&bench, &segment.path())[0];
+        bench.disk.damage(&segment.path(), |bytes| {
+            bytes[position..position + 8].copy_from_slice(&wrong.to_be_bytes());
+        });
+        segment.distrust_index();
+        segment.rebuild_index().unwrap();
+        let (reached, error) = consume(&log, 1);
+        assert_eq!(reached, base, "{wrong}");
+        assert!(error.is_some_and(|error| error.is_damage()), "{wrong}");
+    }
+}
+
+#[test]
 fn replicated_log_skips_missing_records_only_after_the_repair_has_given_up() {
     let (mut bench, log) = filled(true);
     let path = log.segments()[1].path();
