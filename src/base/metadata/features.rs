@@ -30,6 +30,8 @@ pub const KLAMM_VERSION: &str = "klamm.version";
 /// The level of release 0.6. A controller converts metadata of lower levels before anything else, and nodes that do not
 /// support this level are refused.
 pub const LOWEST_KLAMM_VERSION: i16 = 4;
+/// The level of release 0.7.
+pub const KLAMM_VERSION_0_7: i16 = 5;
 
 /// A feature with the range of its supported levels, both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +77,7 @@ pub const SUPPORTED: &[SupportedFeature] = &[
     SupportedFeature {
         name: KLAMM_VERSION,
         min: LOWEST_KLAMM_VERSION,
-        max: 4,
+        max: KLAMM_VERSION_0_7,
     },
 ];
 
