@@ -1,6 +1,7 @@
 //! Metrics of the log directories: flush times, sizes and failures.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -21,6 +22,10 @@ metrics! {
 
     /// Seconds per flush. The buckets of several brokers can be added.
     pub FLUSH_DURATION = histogram "klamm_log_flush_duration_seconds" ["logDirectory"];
+
+    /// Logs that were flushed for waiting requests. `path` is `journal` if the log shared one write with
+    /// others, or `segment` if its own files were synced.
+    pub FLUSHED_LOGS = counter "klamm_log_flushed_logs" ["logDirectory", "path"];
 
     /// Log directories that have failed, or whose disk could not read a block.
     pub OFFLINE_DIRECTORIES = gauge "kafka_log_logmanager_offlinelogdirectorycount" [];
@@ -49,6 +54,8 @@ metrics! {
 pub struct FlushMetrics {
     times: Histogram,
     recent: Mutex<Recent<1>>,
+    through_journal: AtomicU64,
+    in_segments: AtomicU64,
 }
 
 impl Default for FlushMetrics {
@@ -56,6 +63,8 @@ impl Default for FlushMetrics {
         FlushMetrics {
             times: Histogram::new(),
             recent: Mutex::new(Recent::new(Mono::ZERO)),
+            through_journal: AtomicU64::new(0),
+            in_segments: AtomicU64::new(0),
         }
     }
 }
@@ -64,6 +73,16 @@ impl FlushMetrics {
     /// Records the duration of a flush.
     pub fn record(&self, took: Duration) {
         self.times.record_ns(took.as_nanos() as u64);
+    }
+
+    /// Counts logs that a write to the journal has made durable.
+    pub fn journaled(&self, logs: usize) {
+        self.through_journal.fetch_add(logs as u64, Relaxed);
+    }
+
+    /// Counts logs whose segments the group commit syncs.
+    pub fn synced(&self, logs: usize) {
+        self.in_segments.fetch_add(logs as u64, Relaxed);
     }
 }
 
@@ -113,6 +132,13 @@ impl Samples {
                 self.add(&DIRECTORY_FREE, &label, free);
                 self.add(&DIRECTORY_TOTAL, &label, total);
             }
+            for (how, logs) in [
+                ("journal", &flushes.through_journal),
+                ("segment", &flushes.in_segments),
+            ] {
+                let labels = [label[0].clone(), how.into()];
+                self.add(&FLUSHED_LOGS, &labels, logs.load(Relaxed));
+            }
             let counts = [flushes.times.counts()];
             let [recent] = flushes.recent.lock().look(self.now, &counts);
             let [counts] = counts;
@@ -143,6 +169,8 @@ mod tests {
         let (fast, slow) = (FlushMetrics::default(), FlushMetrics::default());
         fast.record(Duration::from_millis(4));
         slow.record(Duration::from_millis(900));
+        fast.journaled(7);
+        fast.synced(2);
         let mut out = Samples::new(Mono::ZERO, false);
         let path = Path::new("/data/1");
         let good = LogDirectoryGauges {
@@ -171,6 +199,8 @@ mod tests {
             "klamm_log_directory_free_bytes{logDirectory=\"/data/1\"} 7\n",
             "klamm_log_journal_used_bytes{logDirectory=\"/data/1\"} 3\n",
             "kafka_log_logflushstats_logflushrateandtimems_count 2\n",
+            "klamm_log_flushed_logs_total{logDirectory=\"/data/1\",path=\"journal\"} 7\n",
+            "klamm_log_flushed_logs_total{logDirectory=\"/data/1\",path=\"segment\"} 2\n",
             "klamm_log_flush_duration_seconds_sum{logDirectory=\"/data/1\"} 0.004\n",
         ] {
             assert!(text.contains(line), "{line} is missing in\n{text}");

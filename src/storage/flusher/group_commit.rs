@@ -10,9 +10,11 @@ use std::time::Instant;
 
 use super::choice::{Choice, Work};
 use super::gathering::Written;
-use super::segments::sync_each;
+use super::segments::{sync, sync_each};
+use super::syncers::Syncers;
 use super::{tell, upkeep};
 use crate::file_error::FileError;
+use crate::flush_queue::MANY_LOGS;
 use crate::journal::{NotWritten, Round};
 use crate::shared::{Appended, Flusher, LogShared};
 use klamm_base::ids::Offset;
@@ -37,6 +39,7 @@ pub(super) fn run(
     flusher: &Flusher,
     waiting: Vec<Arc<LogShared>>,
     choice: &mut Choice,
+    syncers: &mut Syncers,
 ) -> Option<Written> {
     let (began, mut work) = (Instant::now(), Work::default());
     let mut last = None;
@@ -74,6 +77,7 @@ pub(super) fn run(
             Ok(()) => {
                 let (took, late) = (begin.elapsed(), flusher.queue.appends());
                 flusher.directory.flushes().record(took);
+                flusher.directory.flushes().journaled(added.len());
                 last = Some(Written { took, late, bytes });
                 added.iter().for_each(publish);
             }
@@ -91,20 +95,32 @@ pub(super) fn run(
     if flusher.journal.take_upkeep_request() {
         flusher.queue.push_upkeep();
     }
-    sync_segments(flusher, &in_segments);
+    let last = last.filter(|_| in_segments.is_empty());
+    sync_segments(flusher, in_segments, syncers);
     let now = Instant::now();
     work.took = now - began;
     choice.record(work, now);
-    last.filter(|_| in_segments.is_empty())
+    last
 }
 
-fn sync_segments(flusher: &Flusher, logs: &[Arc<LogShared>]) {
-    for (log, synced) in sync_each(flusher, logs, u64::MAX, LogShared::dequeue_urgent) {
-        if let Some(result) = synced.transpose() {
-            tell(log, result);
+fn sync_segments(flusher: &Flusher, logs: Vec<Arc<LogShared>>, syncers: &mut Syncers) {
+    let count = logs.len();
+    flusher.directory.flushes().synced(count);
+    if count >= MANY_LOGS {
+        for (log, synced) in sync_each(flusher, &logs, u64::MAX, LogShared::dequeue_urgent) {
+            if let Some(result) = synced.transpose() {
+                tell(log, result);
+            }
         }
+    } else if count > 0 {
+        syncers.run(logs, |log| {
+            log.dequeue_urgent();
+            if let Some(result) = sync(log).transpose() {
+                tell(log, result);
+            }
+        });
     }
-    if flusher.journal.would_have_saved(logs.len() as u64) {
+    if flusher.journal.would_have_saved(count as u64) {
         flusher.queue.push_upkeep();
     }
 }

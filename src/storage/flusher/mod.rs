@@ -2,7 +2,8 @@
 //!
 //! - **Group commit** (first thread): an append to a log with flush-on-acknowledgement queues the
 //!   log. All logs that were queued during the previous round are made durable together, with one
-//!   write to the [journal](super::journal) or by syncing their segments ([`group_commit`], [`choice`]). A round
+//!   write to the [journal](super::journal) or by syncing their segments at the same time
+//!   ([`group_commit`], [`choice`], [`syncers`]). A round
 //!   may first wait for the producers of the previous one ([`gathering`]).
 //! - **Background** (second thread): syncs the segments of logs that rolled a segment, whose
 //!   `flush.ms` has passed, or whose recovery point is to be checkpointed; keeps space free in the
@@ -19,6 +20,7 @@ mod gathering;
 mod group_commit;
 mod marks;
 mod segments;
+mod syncers;
 mod upkeep;
 
 use std::time::Instant;
@@ -26,6 +28,7 @@ use std::time::Instant;
 use self::choice::Choice;
 use self::gathering::Gathering;
 use self::segments::sync_each;
+use self::syncers::Syncers;
 use super::directory::DirectoryOffline;
 use super::flush_queue::{BACKGROUND_BURST, Background, Hint};
 use super::shared::{Flusher, LogShared};
@@ -38,8 +41,9 @@ pub(super) use upkeep::forget;
 pub(super) fn run_group_commit(flusher: &Flusher) {
     let mut gathering = Gathering::default();
     let mut choice = Choice::new(Instant::now());
+    let mut syncers = Syncers::concurrent();
     while let Some((waiting, appends)) = flusher.queue.wait_for_urgent() {
-        let round = group_commit::run(flusher, waiting, &mut choice);
+        let round = group_commit::run(flusher, waiting, &mut choice, &mut syncers);
         if let Some(wait) = round.and_then(|round| gathering.plan(appends, &round)) {
             flusher.queue.wait_for_appends(wait.appends, wait.limit);
         }
@@ -59,7 +63,8 @@ pub(super) fn run_pending(flusher: &Flusher) {
     loop {
         let waiting = flusher.queue.take_urgent();
         if !waiting.is_empty() {
-            group_commit::run(flusher, waiting, &mut Choice::new(Instant::now()));
+            let choice = &mut Choice::new(Instant::now());
+            group_commit::run(flusher, waiting, choice, &mut Syncers::default());
         } else if let Some(work) = flusher.queue.take_background() {
             perform(flusher, work);
         } else {
