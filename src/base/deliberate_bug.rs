@@ -37,6 +37,8 @@ pub enum Bug {
     MissingLogIsComplete,
     /// An election without an eligible replica does not compare the logs.
     ElectionIgnoresLogs,
+    /// The log with the latest epoch wins an election, although it lacks records of a proven replica.
+    StaleLogWins,
     /// A follower that copies several transactions in one fetch writes a wrong transaction index.
     WrongTransactionIndex,
     /// Compaction removes tombstones and markers that an absent replica has not seen.

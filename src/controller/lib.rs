@@ -45,6 +45,7 @@ pub use topics::coordinator_topics::check_deletion as check_coordinator_topic_de
 use self::access::token_index::TokenIndex;
 use brokers::flapping::Failures;
 use brokers::heartbeat_manager::BrokerHeartbeatManager;
+use brokers::restarts::Restarts;
 use cluster::own_level::{higher_level, level_record};
 use cluster::voters::VoterNews;
 use events::Circumstances;
@@ -91,6 +92,7 @@ pub struct Controller {
     unheard: BTreeSet<BrokerId>,
     failures: Failures,
     comparisons: Comparisons,
+    restarts: Restarts,
     fitness: Fitness,
     random: Random,
     tokens: TokenIndex,
@@ -138,6 +140,7 @@ impl Controller {
                 .collect(),
             failures: Failures::default(),
             comparisons: Comparisons::default(),
+            restarts: Restarts::new(image, session_timeout, now),
             fitness: Fitness::default(),
             random: Random::new(seed),
             tokens: TokenIndex::default(),
@@ -281,6 +284,7 @@ impl Controller {
         let others = [
             self.heartbeats.next_check(),
             self.comparisons.due,
+            self.restarts.deadline(),
             self.next_raise,
             self.next_moves,
         ];
@@ -293,6 +297,9 @@ impl Controller {
     /// due, advances the planned moves, or adds replicas to a topic of coordinators.
     pub fn on_time(&mut self, draft: &MetadataImage, now: Mono) -> Decision<()> {
         let mut records = Vec::new();
+        if self.restarts.expire(now) {
+            self.comparisons.reconsider(now);
+        }
         if let Some(stale) = self.next_stale(now) {
             tracing::info!(broker = stale, "fencing a broker: its session timed out");
             let timeout = self.config.replication.broker_session_timeout_ms;

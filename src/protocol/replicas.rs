@@ -7,7 +7,13 @@ use uuid::Uuid;
 use super::fields::{ByTopic, api, fields};
 
 fields! {
-    /// Where the log of a partition without a leader ends.
+    /// The first offset of a leader epoch in a log.
+    EpochStart {
+        epoch: i32,
+        offset: i64,
+    }
+
+    /// Where the log of a partition without a leader ends. All of it is on the disk.
     ReportedLog {
         partition: i32,
         /// The leader epoch of the partition. The log does not change in this epoch.
@@ -16,6 +22,9 @@ fields! {
         last_epoch: i32,
         end_offset: i64,
         is_damaged: bool,
+        [tag 0] high_watermark: i64,
+        /// The last few epochs that have records, in order.
+        [tag 1] epochs: Vec<EpochStart>,
     }
 
     /// A partition whose leader has appended records and cannot commit them.

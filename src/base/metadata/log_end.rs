@@ -1,7 +1,7 @@
 //! The order in which elections rank the logs of a partition.
 //!
-//! A log that ends in a later epoch, or later in the same epoch, has every committed record of the
-//! other one: the leader of that epoch had them when it was elected.
+//! The order alone proves nothing: a leader may commit the records of an earlier epoch without writing
+//! one of its own. The controller therefore ranks only logs that have every committed record, if it knows one.
 
 use std::cmp::Ordering;
 

@@ -16,6 +16,8 @@ use klamm_protocol::replicas::ReportReplicasRequest;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Longest wait for the controller.
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// The interval while an election waits for a log that is being flushed.
+const AWAITING_FLUSH: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 
 /// Names the replicas that may have lost records, so that they are not elected. Returns when the
@@ -57,7 +59,13 @@ async fn keep_reporting(broker: &Broker, epoch: i64) {
     loop {
         let image = Arc::clone(&broker.metadata.image());
         let is_needed = image.brokers().len() > 1;
+        let mut pause = INTERVAL;
         if is_needed {
+            // Before the report, which leaves these logs out.
+            let logs = broker.replicas.leaderless_logs();
+            if logs.iter().any(|(_, log)| !log.is_durable) {
+                pause = AWAITING_FLUSH;
+            }
             let mut report = broker.replicas.report(epoch);
             progress::add_to(&mut report, broker);
             let is_due = match &sent {
@@ -85,7 +93,7 @@ async fn keep_reporting(broker: &Broker, epoch: i64) {
             }
         }
         tokio::select! {
-            () = sleep(INTERVAL), if is_needed => {}
+            () = sleep(pause), if is_needed => {}
             _ = broker.metadata.wait_until(|newer| newer.offset() > image.offset()) => {}
         }
     }

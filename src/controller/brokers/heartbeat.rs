@@ -27,6 +27,7 @@ impl Controller {
             }
         };
         self.unheard.remove(&id);
+        self.restarts.heard(id, broker.epoch);
         if request.want_shut_down {
             self.voter_news.on_stop(id);
         }

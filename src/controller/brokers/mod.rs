@@ -7,4 +7,5 @@ pub(crate) mod heartbeat;
 pub(crate) mod heartbeat_manager;
 pub(crate) mod producer_ids;
 pub(crate) mod registration;
+pub(crate) mod restarts;
 mod silence;

@@ -141,6 +141,10 @@ impl Controller {
                     "after an unclean shutdown"
                 };
                 self.because(format!("node {id} started again {how}"));
+                match clean {
+                    true => self.restarts.started_cleanly(id, now),
+                    false => self.restarts.crashed(id),
+                }
                 self.end_incarnation(draft, id, clean, &mut records);
                 self.heartbeats.remove(id);
                 tracing::info!(

@@ -1,14 +1,17 @@
 //! Elects the replica with the best log when none is in the ISR or ELR (the unclean recovery of
 //! KIP-966). Brokers report the logs of their partitions without a leader; the reports are soft state.
 //!
-//! The best of the reported logs is elected if
+//! A replica is elected if
 //! - all replicas that are not known to be lost have reported, so that no better log exists; or
-//! - one of them is in the last known ELR. It has every committed record, and so has a better log; or
+//! - one of them is in the ELR or in the last known ELR, which proves that it has every committed record; or
 //! - an unclean election is allowed or requested.
 //!
 //! In the last two cases, the election waits a moment for further reports. A disk that was set back to
 //! a snapshot, or a log that lost whole batches after a crash, looks complete. Only another log shows that
-//! it is not.
+//! it is not. After a clean stop, it also waits for [the last leader](crate::brokers::restarts).
+//!
+//! Invariant: if a replica has a proof, the winner has all its records, or shows that the proof is false (test
+//! `log_of_a_later_epoch_does_not_replace_committed_records`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,7 +46,7 @@ struct Reports {
     leader_epoch: LeaderEpoch,
     patient_until: Mono,
     /// With the epoch of the broker, because its next start may find a shorter log.
-    logs: SmallVec<(BrokerId, i64, LogEnd), 3>,
+    logs: SmallVec<(BrokerId, i64, ReportedLog), 3>,
 }
 
 /// What a comparison has found.
@@ -52,7 +55,7 @@ pub(super) enum Verdict {
     Elect(Elected),
     /// Wait for further reports, at most until this time.
     WaitUntil(Mono),
-    /// Wait for a stopped replica, or for a request.
+    /// Wait for a stopped replica, for the end of that wait, or for a request.
     Wait,
 }
 
@@ -76,18 +79,13 @@ impl Comparisons {
         if reports.leader_epoch != log.leader_epoch {
             *reports = new();
         }
-        let end = LogEnd {
-            last_epoch: log.last_epoch,
-            offset: log.end_offset,
-            is_damaged: log.is_damaged,
-        };
         let known = reports.logs.iter().position(|(id, ..)| *id == broker.id);
         let known = known.map(|at| reports.logs.swap_remove(at));
         if known.is_none_or(|(_, epoch, _)| epoch != broker.epoch) {
             // Nodes that return together need a moment each.
             reports.patient_until = now + TIMEOUT;
         }
-        reports.logs.push((broker.id, broker.epoch, end));
+        reports.logs.push((broker.id, broker.epoch, log.clone()));
         self.due = Some(now);
     }
 
@@ -108,21 +106,30 @@ impl Comparisons {
         let Some(reports) = reports.filter(|it| it.leader_epoch == partition.leader_epoch) else {
             return Verdict::Wait;
         };
-        let end_of = |id: BrokerId| {
+        let log_of = |id: BrokerId| {
             let epoch = scope.draft.broker(id)?.epoch;
             let found = reports.logs.iter().find(|it| (it.0, it.1) == (id, epoch))?;
-            scope.is_usable(partition, id).then_some((id, found.2))
+            scope.is_usable(partition, id).then_some((id, &found.2))
         };
-        let reported = || partition.replicas.iter().filter_map(|id| end_of(*id));
+        let reported = || partition.replicas.iter().filter_map(|id| log_of(*id));
         let compared = if has_bug(Bug::ElectionIgnoresLogs) {
             1
         } else {
             usize::MAX
         };
-        let Some((leader, _)) = LogEnd::best(reported().take(compared)) else {
+        let has_proof = |(id, _): &(BrokerId, _)| {
+            partition.elr().contains(id) || partition.last_known_elr().contains(id)
+        };
+        let proven = best(reported().filter(has_proof));
+        let is_complete = |(_, log): &(_, &ReportedLog)| {
+            proven.is_none_or(|(_, proven)| may_replace(log, proven))
+                || has_bug(Bug::StaleLogWins)
+                || has_bug(Bug::ElectionIgnoresLogs)
+        };
+        let Some((leader, _)) = best(reported().filter(is_complete).take(compared)) else {
             return Verdict::Wait;
         };
-        let is_proven = reported().any(|(id, _)| partition.last_known_elr().contains(&id));
+        let is_proven = proven.is_some();
         let elected = Verdict::Elect(Elected {
             leader,
             unclean: !is_proven,
@@ -137,10 +144,17 @@ impl Comparisons {
         if !is_proven && !may_lose {
             return Verdict::Wait;
         }
+        let awaits_leader = |(id, _): (BrokerId, _)| {
+            let awaited = scope.awaited_by(index, partition, id);
+            awaited.iter().any(|other| log_of(*other).is_none())
+        };
+        if !may_lose && reported().filter(has_proof).any(awaits_leader) {
+            return Verdict::Wait;
+        }
         let will_report = |id: &BrokerId| {
             let is_starting = |b: &BrokerRegistration| b.fenced && b.last_served_epoch.is_some();
             let broker = scope.draft.broker(*id);
-            end_of(*id).is_none() && broker.is_some_and(|b| b.is_active() || is_starting(b))
+            log_of(*id).is_none() && broker.is_some_and(|b| b.is_active() || is_starting(b))
         };
         let are_too_few = !may_lose && reported().count() < scope.min_isr(partition).max(2);
         match now < reports.patient_until
@@ -150,6 +164,42 @@ impl Comparisons {
             false => elected,
         }
     }
+}
+
+fn best<'a>(
+    logs: impl Iterator<Item = (BrokerId, &'a ReportedLog)>,
+) -> Option<(BrokerId, &'a ReportedLog)> {
+    let ends = logs.map(|(id, log)| {
+        let end = LogEnd {
+            last_epoch: log.last_epoch,
+            offset: log.end_offset,
+            is_damaged: log.is_damaged,
+        };
+        ((id, log), end)
+    });
+    LogEnd::best(ends).map(|(best, _)| best)
+}
+
+/// Whether no committed record is lost if `log` wins against the best one that has a proof.
+///
+/// A later epoch is not enough. Its leader may have been replaced before anybody copied its records, and the
+/// next leader may have committed older ones without writing any (figure 8 of the Raft paper).
+fn may_replace(log: &ReportedLog, proven: &ReportedLog) -> bool {
+    if log.last_epoch <= proven.last_epoch || proven.last_epoch < 0 {
+        // It wins only if it is longer, without a later epoch in the place of the proven records.
+        return true;
+    }
+    let (earlier, later) = (log.epochs).split_at(
+        log.epochs
+            .partition_point(|it| it.epoch <= proven.last_epoch),
+    );
+    let later_from = later.first().map_or(proven.end_offset, |it| it.offset);
+    let continues = earlier
+        .last()
+        .is_some_and(|it| it.epoch == proven.last_epoch)
+        && later_from >= proven.end_offset;
+    let disproves = log.high_watermark > later_from.min(proven.end_offset);
+    continues || disproves
 }
 
 impl Controller {

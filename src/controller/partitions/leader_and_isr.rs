@@ -12,12 +12,13 @@ use uuid::Uuid;
 use super::fitness::Fitness;
 use super::partition_change::{Election, LeaderState, PartitionChangeBuilder};
 use crate::Controller;
+use crate::brokers::restarts::Restarts;
 use klamm_base::config::replicas::MinIsr;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{
     BrokerRegistration, DIRECTORY_UNASSIGNED, ELIGIBLE_LEADER_REPLICAS_VERSION, MetadataImage,
-    MetadataRecord, PartitionRegistration, TopicImage,
+    MetadataRecord, PartitionRegistration, Replicas, TopicImage,
 };
 
 /// The brokers that change, and how. Their new state counts, not the one in the image.
@@ -42,6 +43,7 @@ pub(crate) struct TopicScope<'a> {
     elr_enabled: bool,
     has_follower_reads: bool,
     fitness: Fitness,
+    restarts: Restarts,
 }
 
 impl<'a> TopicScope<'a> {
@@ -74,6 +76,23 @@ impl<'a> TopicScope<'a> {
             && !self
                 .fitness
                 .cannot_replicate(self.draft, partition, min_isr, id)
+    }
+
+    /// The replicas that may have records with `acks=1` that the one on broker `id` lacks, if it waits for them.
+    pub fn awaited_by(
+        &self,
+        index: i32,
+        partition: &PartitionRegistration,
+        id: BrokerId,
+    ) -> Replicas {
+        if self.unclean_leader_election {
+            return Replicas::new();
+        }
+        let mut awaited = self
+            .restarts
+            .awaited_by(id, (self.topic.id, index), partition);
+        awaited.retain(|other| self.draft.broker(*other).is_some());
+        awaited
     }
 
     pub fn leader_state(&self, partition: &PartitionRegistration) -> LeaderState {
@@ -128,6 +147,9 @@ impl<'a> TopicScope<'a> {
             }
         }
         let builder = builder.drained(&avoided);
+        let eligible = partition.elr().iter().copied();
+        let waiting = eligible.filter(|id| !self.awaited_by(index, partition, *id).is_empty());
+        let builder = builder.uncompared(waiting.collect());
         let builder = builder.leader_state(self.leader_state(partition));
         let builder = builder.follower_reads(self.has_follower_reads);
         shape(builder)
@@ -165,6 +187,7 @@ impl Controller {
             elr_enabled: draft.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0,
             has_follower_reads: self.config.replication.replica_selector.is_some(),
             fitness: self.fitness.clone(),
+            restarts: self.restarts.clone(),
         }
     }
 

@@ -47,6 +47,9 @@ impl Controller {
         let is_full = !request.full_directories.is_empty();
         let has_trouble = is_full || !request.failing.is_empty() || !request.stalled.is_empty();
         if broker.fenced {
+            if request.has_crashed {
+                self.restarts.crashed(id);
+            }
             self.because(format!("node {id} lost records while it was stopped"));
             let incomplete = named(&request.incomplete);
             self.change_each(draft, &mut records, |scope, index, partition| {
@@ -139,6 +142,8 @@ impl Controller {
             partition.isr.clone()
         };
         scope.change(index, partition, is_successor, |b| {
+            // The leader runs, so no replica waits for it.
+            let b = b.uncompared(Replicas::new());
             b.leader_state(LeaderState::Replaceable).isr(isr)
         })
     }

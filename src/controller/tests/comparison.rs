@@ -11,7 +11,7 @@ use klamm_base::metadata::PartitionChange;
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::metadata::{MetadataRecord, PartitionRegistration, ResourceType};
 use klamm_protocol::fields::ByTopic;
-use klamm_protocol::replicas::{ReportReplicasRequest, ReportedLog};
+use klamm_protocol::replicas::{EpochStart, ReportReplicasRequest, ReportedLog};
 
 const COMPLETE: bool = true;
 const INCOMPLETE: bool = false;
@@ -55,14 +55,17 @@ fn register(world: &mut World, id: i32, is_clean: bool) -> i16 {
 
 /// Reports a log that ends in this epoch and at this offset, and lets the broker serve.
 fn serve(world: &mut World, id: i32, is_complete: bool, (last_epoch, end_offset): (i32, i64)) {
-    let topic = world.image.topic("t").unwrap().id;
     let log = ReportedLog {
-        partition: 0,
-        leader_epoch: partition(world).leader_epoch,
         last_epoch,
         end_offset,
-        is_damaged: false,
+        ..ReportedLog::default()
     };
+    serve_log(world, id, is_complete, log);
+}
+
+fn serve_log(world: &mut World, id: i32, is_complete: bool, mut log: ReportedLog) {
+    let topic = world.image.topic("t").unwrap().id;
+    log.leader_epoch = partition(world).leader_epoch;
     let report = ReportReplicasRequest {
         incomplete: ByTopic::group((!is_complete).then_some((topic, 0))),
         leaderless: ByTopic::group([(topic, log)]),
@@ -128,6 +131,87 @@ fn complete_replica_that_left_the_isr_early_proves_nothing() {
     assert_eq!(leader(&world), None);
     request_unclean_election(&mut world);
     assert_eq!(leader(&world), Some((3, true)));
+}
+
+#[test]
+fn log_of_a_later_epoch_does_not_replace_committed_records() {
+    // Replica 1 has a proof, and ten records of epoch 2. Replica 3 has 20 records.
+    for (epochs, high_watermark, winner) in [
+        (&[(2, 0), (3, 5)][..], 5, 1),
+        (&[(1, 0), (3, 12)], 0, 1),
+        (&[], 0, 1),
+        // It has all ten, too.
+        (&[(2, 0), (3, 10)], 0, 3),
+        // It has other committed records, so the disk of replica 1 was set back.
+        (&[(2, 0), (3, 5)], 6, 3),
+        (&[(3, 15)], 15, 3),
+    ] {
+        let mut world = stopped();
+        let log = ReportedLog {
+            last_epoch: 3,
+            end_offset: 20,
+            high_watermark,
+            epochs: Vec::from_iter(
+                epochs
+                    .iter()
+                    .map(|&(epoch, offset)| EpochStart { epoch, offset }),
+            ),
+            ..ReportedLog::default()
+        };
+        assert_eq!(register(&mut world, 3, false), 0);
+        serve_log(&mut world, 3, COMPLETE, log);
+        return_after_power_failure(&mut world, 1, COMPLETE, (2, 10));
+        assert_eq!(leader(&world), Some((winner, false)), "{epochs:?}");
+    }
+}
+
+fn return_after_clean_stop(world: &mut World, id: i32, end_offset: i64) {
+    assert_eq!(register(world, id, true), 0);
+    serve(world, id, COMPLETE, (0, end_offset));
+}
+
+#[test]
+fn replica_waits_a_minute_for_its_last_leader_after_a_clean_stop() {
+    for (leader_returns, expected) in [(true, 1), (false, 2)] {
+        let mut world = stopped();
+        return_after_clean_stop(&mut world, 2, 900);
+        return_after_clean_stop(&mut world, 3, 800);
+        let timeout = 20
+            * world
+                .controller
+                .config
+                .replication
+                .broker_session_timeout_ms
+            / 1000;
+        pass(&mut world, timeout as u64 - 1, &[2, 3]);
+        assert_eq!(leader(&world), None);
+        match leader_returns {
+            true => return_after_clean_stop(&mut world, 1, 1000),
+            false => pass(&mut world, 1, &[2, 3]),
+        }
+        assert_eq!(leader(&world), Some((expected, false)));
+    }
+}
+
+#[test]
+fn leader_that_stopped_without_a_quorum_is_awaited_although_it_left_the_isr_first() {
+    let mut world = running();
+    let settings = world.controller.started_with.clone();
+    world.controller = Controller::new(settings, 1, &world.image, world.now);
+    // Broker 1 is absent. The others ask to register until it is fenced.
+    for _ in 0..100 {
+        if world.image.broker(1).unwrap().fenced {
+            break;
+        }
+        assert_ne!(register(&mut world, 2, true), 0);
+        pass(&mut world, 1, &[]);
+    }
+    return_after_clean_stop(&mut world, 2, 900);
+    return_after_clean_stop(&mut world, 3, 800);
+    pass(&mut world, 10, &[2, 3]);
+    assert_eq!(leader(&world), None);
+    return_after_clean_stop(&mut world, 1, 1000);
+    assert_eq!(leader(&world), Some((1, false)));
 }
 
 #[test]

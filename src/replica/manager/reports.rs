@@ -46,18 +46,23 @@ impl ReplicaManager {
         }
     }
 
-    /// The logs of partitions without a leader, and the full directories.
+    /// The durable logs of partitions without a leader, and the full directories.
     pub fn report(&self, broker_epoch: i64) -> ReportReplicasRequest {
-        let leaderless = self.leaderless_logs().into_iter().map(|(partition, log)| {
-            let reported = ReportedLog {
-                partition: partition.name().partition,
-                leader_epoch: log.leader_epoch,
-                last_epoch: log.end.last_epoch,
-                end_offset: log.end.offset,
-                is_damaged: log.end.is_damaged,
-            };
-            (partition.topic_id(), reported)
-        });
+        let leaderless = self.leaderless_logs().into_iter();
+        let leaderless = leaderless
+            .filter(|(_, log)| log.is_durable)
+            .map(|(partition, log)| {
+                let reported = ReportedLog {
+                    partition: partition.name().partition,
+                    leader_epoch: log.leader_epoch,
+                    last_epoch: log.end.last_epoch,
+                    end_offset: log.end.offset,
+                    is_damaged: log.end.is_damaged,
+                    high_watermark: log.high_watermark,
+                    epochs: log.epochs,
+                };
+                (partition.topic_id(), reported)
+            });
         let full = self.logs.directories().filter(|it| it.is_full());
         let full_directories: Vec<_> = full.map(|directory| directory.id()).collect();
         let mut refusing = Vec::new();

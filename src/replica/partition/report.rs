@@ -4,14 +4,22 @@ use super::Partition;
 use super::role::Role;
 use klamm_base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, Offset};
 use klamm_base::metadata::LogEnd;
+use klamm_protocol::replicas::EpochStart;
+
+/// A replica that lacks more epochs than these loses an election only if the high watermark shows that.
+const REPORTED_EPOCHS: usize = 8;
 
 /// The log of a partition without a leader. It does not change in this leader epoch.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct LeaderlessLog {
     pub leader_epoch: LeaderEpoch,
     pub start: Offset,
     pub high_watermark: Offset,
     pub end: LogEnd,
+    /// The last few epochs that have records.
+    pub epochs: Vec<EpochStart>,
+    /// Otherwise a flush is under way. An election must not rely on records that a power failure can still remove.
+    pub is_durable: bool,
 }
 
 impl Partition {
@@ -29,7 +37,20 @@ impl Partition {
         };
         let (start, offset) = (log.log_start_offset(), log.log_end_offset());
         let last_epoch = (offset > start).then(|| log.epoch_for_offset(offset - 1));
+        let is_durable = log.durable_end() >= offset;
+        if !is_durable {
+            log.request_flush();
+        }
+        let epochs = log.epochs();
+        let epochs = &epochs[..epochs.partition_point(|it| it.start_offset < offset)];
+        let epochs = epochs[epochs.len().saturating_sub(REPORTED_EPOCHS)..].iter();
+        let epochs = epochs.map(|it| EpochStart {
+            epoch: it.epoch,
+            offset: it.start_offset,
+        });
         Some(LeaderlessLog {
+            epochs: epochs.collect(),
+            is_durable,
             leader_epoch,
             start,
             high_watermark: log.high_watermark(),

@@ -68,6 +68,7 @@ pub struct PartitionChangeBuilder<'a> {
     elr: Replicas,
     last_known_elr: Replicas,
     compared: Option<Elected>,
+    uncompared: Replicas,
     recovering: bool,
     directories: Vec<(BrokerId, Uuid)>,
     /// Had an unclean shutdown and may have lost unflushed records, so it must not be in the ELR.
@@ -114,6 +115,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             elr: Replicas::from(partition.elr()),
             last_known_elr: Replicas::from(partition.last_known_elr()),
             compared: None,
+            uncompared: Replicas::new(),
             recovering: partition.recovering,
             directories: partition
                 .replicas
@@ -174,6 +176,12 @@ impl<'a> PartitionChangeBuilder<'a> {
     /// The replica with the best log. It is elected if no replica in the ISR or ELR may lead.
     pub fn compared(mut self, best: Elected) -> Self {
         self.compared = Some(best);
+        self
+    }
+
+    /// Members of the ELR that may lead only as the winner of a comparison.
+    pub fn uncompared(mut self, replicas: Replicas) -> Self {
+        self.uncompared = replicas;
         self
     }
 
@@ -326,8 +334,8 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 
     fn may_lead(&self, replica: BrokerId) -> bool {
-        let has_everything =
-            self.isr.contains(&replica) || (self.isr.is_empty() && self.elr.contains(&replica));
+        let is_eligible = self.elr.contains(&replica) && !self.uncompared.contains(&replica);
+        let has_everything = self.isr.contains(&replica) || (self.isr.is_empty() && is_eligible);
         let must_leave = self.needs_staying_leader && self.removing.contains(&replica);
         has_everything && !must_leave && (self.acceptable)(replica)
     }
