@@ -10,7 +10,7 @@ use super::log::{Authority, CoordinatorLog};
 use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs, TopicPartition};
 use klamm_base::{ErrorCode, disk};
 use klamm_protocol::record::batches::batches;
-use klamm_replica::partition::{Acks, Awaited, OffsetWatch, Partition};
+use klamm_replica::partition::{Acks, OffsetWatch, Partition};
 use klamm_replica::waiters::Signal;
 use klamm_storage::cleaner::LogOwner;
 use klamm_storage::{Log, ReadError};
@@ -71,11 +71,7 @@ impl CoordinatorLog for PartitionLog {
         end: Offset,
     ) -> impl Future<Output = Result<(), ErrorCode>> + Send + 'static {
         let signal = Arc::new(Signal::default());
-        let awaited = Awaited::Acknowledged {
-            acks: Acks::All,
-            led_since: leader_epoch,
-        };
-        let mut watch = OffsetWatch::new(self.0.clone(), awaited, end, &signal);
+        let mut watch = OffsetWatch::new(self.0.clone(), Acks::All, leader_epoch, end, &signal);
         async move {
             loop {
                 match watch.is_reached() {

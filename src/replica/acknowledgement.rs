@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::partition::{Acks, Awaited, OffsetWatch, Partition};
+use super::partition::{Acks, OffsetWatch, Partition};
 use super::waiters::Signal;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, Offset};
@@ -38,11 +38,13 @@ impl<K> AcknowledgementWait<K> {
     pub fn new(appends: Vec<(K, Unacknowledged)>) -> Self {
         let signal = Arc::new(Signal::default());
         let waiting = appends.into_iter().map(|(key, append)| {
-            let awaited = Awaited::Acknowledged {
-                acks: append.acks,
-                led_since: append.led_since,
-            };
-            let watch = OffsetWatch::new(append.partition, awaited, append.offset, &signal);
+            let Unacknowledged {
+                partition,
+                acks,
+                led_since,
+                offset,
+            } = append;
+            let watch = OffsetWatch::new(partition, acks, led_since, offset, &signal);
             (key, watch)
         });
         let waiting = waiting.collect();

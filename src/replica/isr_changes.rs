@@ -53,6 +53,7 @@ struct State {
     /// The next review of all partitions.
     review_at: Mono,
     not_before: Mono,
+    slow_followers: Vec<Id>,
 }
 
 /// A request to the controller. Pass its response to [`IsrChanges::answered`].
@@ -92,6 +93,16 @@ impl IsrChanges {
     pub fn review(&self) {
         self.state.lock().review_at = Mono::ZERO;
         self.signal.raise();
+    }
+
+    /// Names the followers that should stay out of the ISRs, because their disks delay every write.
+    pub fn set_slow_followers(&self, ids: Vec<Id>) {
+        let mut state = self.state.lock();
+        if state.slow_followers != ids {
+            state.slow_followers = ids;
+            drop(state);
+            self.review();
+        }
     }
 
     /// Resolves when [`Self::next`] may have a request before its time.
@@ -138,6 +149,7 @@ impl IsrChanges {
             partitions: Vec::new(),
         };
         let urgency = replicas.urgency();
+        let slow = self.state.lock().slow_followers.clone();
         // Confirmations and reviews add a partition again while it waits.
         let mut seen = HashSet::new();
         let due = due.into_iter().filter(|it| seen.insert(Arc::as_ptr(it)));
@@ -149,7 +161,7 @@ impl IsrChanges {
                 // Its disk must not delay the other partitions.
                 flushing.push(partition);
             } else if let Some(isr) =
-                partition.request_isr(now, requester.max_lag, urgency, is_eligible)
+                partition.request_isr(now, requester.max_lag, urgency, &slow, is_eligible)
             {
                 change.add(requester.id, partition, isr);
             } else if partition.isr_change_is_due() {

@@ -9,6 +9,7 @@ pub mod fetch_route;
 pub mod fetch_session;
 pub mod fetch_subscription;
 pub mod fetcher;
+pub mod flushes;
 pub mod isolation;
 pub mod isr_changes;
 pub mod isr_tracker;

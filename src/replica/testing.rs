@@ -176,8 +176,8 @@ pub fn fetch(
 /// The position that a follower confirms next, after the flush that it may have to wait for.
 pub fn flushed_position(partition: &Partition, epoch: LeaderEpoch) -> Option<FetchPosition> {
     loop {
-        let position = partition.fetch_position(epoch)?;
-        if !position.awaits_flush {
+        let position = partition.fetch_position(epoch, &Arc::default())?;
+        if !position.awaits_flush() {
             return Some(position);
         }
         std::thread::yield_now();

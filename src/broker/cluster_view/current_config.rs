@@ -30,8 +30,8 @@ pub struct Effective {
     config: ArcSwap<BrokerConfig>,
     changed: watch::Sender<()>,
     differences: Mutex<Vec<Difference>>,
-    /// The topics whose own configuration asks for a flush before each acknowledgement.
-    on_ack_topics: Mutex<BTreeSet<Arc<str>>>,
+    /// The topics whose own configuration asks for commits from disk.
+    durable_topics: Mutex<BTreeSet<Arc<str>>>,
     /// Whether one of them exists. A default that asks for the same also applies to coordinators.
     flushes_coordinators: AtomicBool,
     /// Topics whose `cleanup.policy` is ignored; each is logged once.
@@ -50,7 +50,7 @@ impl Effective {
             config: ArcSwap::from_pointee(config),
             changed: watch::channel(()).0,
             differences: Mutex::default(),
-            on_ack_topics: Mutex::default(),
+            durable_topics: Mutex::default(),
             flushes_coordinators: AtomicBool::new(false),
             protected: Mutex::default(),
             share_groups: Mutex::default(),
@@ -96,12 +96,13 @@ impl Effective {
         image: &MetadataImage,
         changed: impl Iterator<Item = &'a Arc<str>>,
     ) -> bool {
-        let mut topics = self.on_ack_topics.lock();
+        let mut topics = self.durable_topics.lock();
         for name in changed.filter(|name| coordinator_topics::content(name).is_none()) {
             let own = image.configs().get(ResourceType::Topic, name);
             let has = |key, value| own.get(key).is_some_and(|text| text.trim() == value);
             let is_restore = image.mirror_role(name).is_some_and(|it| it.is_restore);
-            if has(FLUSH, "on-ack") || has(FLUSH_MESSAGES, "1") || is_restore {
+            let is_durable = has(FLUSH, "auto") || has(FLUSH, "on-ack") || has(FLUSH_MESSAGES, "1");
+            if is_durable || is_restore {
                 topics.insert(name.clone());
             } else {
                 topics.remove(name);
@@ -235,6 +236,7 @@ mod tests {
         };
         let (all, none) = ([true, true, true, false], [false; 4]);
         assert_eq!(set("a", FLUSH, Some("background")), none);
+        assert_eq!(set("a", FLUSH, Some("auto")), all);
         assert_eq!(set("a", FLUSH, Some("on-ack")), all);
         assert_eq!(set("b", FLUSH_MESSAGES, Some("1")), all);
         assert_eq!(set("a", FLUSH, None), all);

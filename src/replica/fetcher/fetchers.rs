@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::MutexGuard;
 
 use super::{Fetcher, FetcherKey, PartitionId};
-use crate::partition::has_durable_stream;
+use crate::flushes::Flushes;
+use crate::partition::commits_from_disk;
 use crate::throttle::Marks;
 use crate::waiters::Signal;
 use klamm_base::config::topic::TopicConfig;
@@ -29,6 +30,7 @@ pub struct SharedFetcher {
     has_task: AtomicBool,
     /// Raised when there is something new to request, or nothing left.
     pub changed: Signal,
+    pub flushes: Arc<Flushes>,
 }
 
 impl SharedFetcher {
@@ -86,7 +88,7 @@ impl Fetchers {
         disk_of: impl Fn(i32) -> usize,
     ) -> BTreeSet<FetcherKey> {
         let mut places = self.topics.remove(&topic.id).unwrap_or_default();
-        let is_durable = has_durable_stream(config);
+        let is_durable = commits_from_disk(config);
         let mut changed = BTreeSet::new();
         for (number, registration) in numbers.filter_map(|n| Some((n, topic.partition(n)?))) {
             let id: PartitionId = (topic.id, number);

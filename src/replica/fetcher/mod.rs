@@ -26,7 +26,7 @@ use bytes::Bytes;
 
 pub use self::fetchers::{Fetchers, SharedFetcher};
 pub use self::obstacles::Hindered;
-pub use self::perform::{Performed, Unflushed, perform};
+pub use self::perform::{Performed, perform};
 use self::stream::Stream;
 use super::partition::{FetchPosition, FetchedRecords};
 use super::throttle::{Lines, Marks, Permit};
@@ -73,7 +73,7 @@ pub struct Work {
     pub step: Step,
     /// Further records to append, each with its offset.
     pub later: Vec<(Offset, FetchedRecords)>,
-    /// The replica is outside of the ISR. Its flush must not delay the other partitions.
+    /// The replica is outside of the ISR. Its backlog must not delay the other partitions.
     pub is_joining: bool,
 }
 
@@ -134,6 +134,8 @@ pub struct Fetcher {
     changed: BTreeSet<PartitionId>,
     /// Partitions with unfinished [`Work`].
     busy: BTreeSet<PartitionId>,
+    /// Partitions with records that they cannot confirm yet, and when their last flush ended.
+    flushing: BTreeMap<PartitionId, Mono>,
     /// Partitions that pause, by the end of the pause.
     pauses: BTreeSet<(Mono, PartitionId)>,
     troubles: BTreeMap<PartitionId, Trouble>,
@@ -154,6 +156,7 @@ impl Default for Fetcher {
             followed: HashMap::default(),
             changed: BTreeSet::new(),
             busy: BTreeSet::new(),
+            flushing: BTreeMap::new(),
             pauses: BTreeSet::new(),
             troubles: BTreeMap::new(),
             lines: Lines::default(),
@@ -202,7 +205,7 @@ enum State {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Named {
-    /// Without [`FetchPosition::read_to`], which alone is not worth a message.
+    /// Without [`FetchPosition::read_to`] and the log end, which alone are not worth a message.
     position: FetchPosition,
     max_bytes: i32,
 }
@@ -211,6 +214,7 @@ impl Named {
     fn new(at: FetchPosition, max_bytes: i32) -> Self {
         let position = FetchPosition {
             read_to: None,
+            log_end: at.offset,
             ..at
         };
         Self {
@@ -295,6 +299,13 @@ impl Fetcher {
         }
     }
 
+    /// Takes a partition from [`Flushes`](crate::flushes::Flushes).
+    pub fn flushed(&mut self, id: PartitionId) {
+        if self.flushing.remove(&id).is_some() {
+            self.changed.insert(id);
+        }
+    }
+
     /// No longer follows a partition. Returns whether it did.
     pub fn forget(&mut self, id: PartitionId) -> bool {
         let Some(mut followed) = self.followed.remove(&id) else {
@@ -307,6 +318,7 @@ impl Fetcher {
         self.changed.remove(&id);
         self.lines.leave(id);
         self.busy.remove(&id);
+        self.flushing.remove(&id);
         self.troubles.remove(&id);
         true
     }

@@ -86,7 +86,13 @@ impl Fetcher {
             let since = self.followed.get(id)?.busy_since;
             hindered(id, Obstacle::SlowDisk, "a write has not ended", since)
         });
-        failed.chain(writing).collect()
+        let flushing = self.flushing.iter();
+        let flushing =
+            flushing.filter(|(id, _)| !self.troubles.contains_key(id) && !self.busy.contains(id));
+        let flushing = flushing.filter_map(|(id, since)| {
+            hindered(id, Obstacle::SlowDisk, "a flush has not ended", *since)
+        });
+        failed.chain(writing).chain(flushing).collect()
     }
 
     fn lasts(&self, id: &PartitionId, trouble: &Trouble, now: Mono) -> bool {

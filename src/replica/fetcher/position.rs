@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::{FetchOptions, Fetcher, Obstacle, PartitionId, State};
 use crate::partition::FetchPosition;
-use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::LeaderEpoch;
 use klamm_base::time::Mono;
 
@@ -31,17 +30,17 @@ impl Fetcher {
             State::Busy | State::Pausing(_) | State::Stopped => None,
         };
         debug_assert_eq!(followed.state == State::Busy, self.busy.contains(&id));
-        let Some(at) = at.filter(|at| !at.awaits_flush || has_bug(Bug::UnflushedConfirmation))
-        else {
+        if at.is_some_and(|at| at.awaits_flush()) {
+            self.flushing.entry(id).or_insert(now);
+        } else {
+            self.flushing.remove(&id);
+        }
+        let Some(at) = at else {
             followed.named = None;
             if followed.state != State::Busy {
                 followed.give_up_permit(id, &mut self.lines);
             }
-            if at.is_some() {
-                self.pause_partition(id, Obstacle::SlowDisk, &"a flush has not ended", now);
-                // The caller tells the leader.
-                self.changed.remove(&id);
-            } else if followed.state == State::Fetching {
+            if followed.state == State::Fetching {
                 followed.state = State::Stopped;
                 if !self.troubles.contains_key(&id) {
                     self.note_trouble(id, Obstacle::UnusableLog, &"its log is unavailable", now);
@@ -50,12 +49,12 @@ impl Fetcher {
             return None;
         };
         // A replica that joins has just waited for its disk, and needs all that arrived meanwhile.
-        let usual = if at.is_joining && (1..=at.offset).contains(&followed.high_watermark) {
+        let usual = if at.is_joining && (1..=at.log_end).contains(&followed.high_watermark) {
             options.partition_max_bytes.max(options.max_bytes)
         } else {
             options.partition_max_bytes
         };
-        let max_bytes = followed.max_bytes(id, at.offset, usual, &mut self.lines, now);
+        let max_bytes = followed.max_bytes(id, at.log_end, usual, &mut self.lines, now);
         Some((at, max_bytes))
     }
 

@@ -2,27 +2,29 @@
 //! received parts to apply next.
 //!
 //! Invariants:
-//! - the parts of a partition are applied in order. Those that arrive during a write or flush wait, and
-//!   are then applied together
-//! - a position is confirmed before further parts are applied, so a flush covers it
+//! - the parts of a partition are applied in order. Those that arrive during a write wait, and are then
+//!   applied together. No part waits for a flush
+//! - a confirmation counts only the bytes of parts that end at or before its position. Otherwise the leader would send
+//!   the records after that position again
+//! - a partition starts only at its log end, so after its flush
 //! - after anything but an append, the partition starts again with a new number, at its own position
-//! - a partition that is slow leaves the stream, so it does not keep the window of the others. Such partitions hold at
+//! - a partition whose write is slow leaves the stream, so it does not keep the window of the others. Such partitions hold at
 //!   most one more window, so a slow disk slows the leader down
 //!
-//! The walk: [`Fetcher::received`] → [`Fetcher::take_work`] → [`perform`](super::perform()) → flush, if
-//! acknowledgements wait for the disk → [`Fetcher::performed`] → [`Fetcher::next_messages`] → send.
+//! The walk: [`Fetcher::received`] → [`Fetcher::take_work`] → [`perform`](super::perform()) → [`Fetcher::performed`] →
+//! [`Fetcher::flushed`], if commits wait for the disk → [`Fetcher::next_messages`] → send.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use super::{FetchOptions, Fetcher, FetcherKey, Named, PartitionId, State, Step, Work};
 use crate::partition::FetchPosition;
 use klamm_base::hash::RandomState;
-use klamm_base::ids::LeaderEpoch;
+use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_base::time::Mono;
 use klamm_protocol::replication::{Content, Number, Open, Part, Position, ToFollower, ToLeader};
 
-/// A partition leaves the stream after a write or flush has taken between this and twice this time.
+/// A partition leaves the stream after a write has taken between this and twice this time.
 const STALLED_AFTER: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
@@ -45,6 +47,30 @@ struct Streamed {
     done_bytes: u64,
     /// `done_bytes` at the last confirmation.
     confirmed_bytes: u64,
+    /// The log end offsets that wait for a flush, each with `done_bytes` at that time.
+    unflushed: VecDeque<(Offset, u64)>,
+}
+
+impl Streamed {
+    /// The bytes that a confirmation of this position covers.
+    fn bytes_before(&mut self, at: FetchPosition) -> u64 {
+        if !at.awaits_flush() {
+            self.unflushed.clear();
+            return self.done_bytes;
+        }
+        if self
+            .unflushed
+            .back()
+            .is_none_or(|(end, _)| *end < at.log_end)
+        {
+            self.unflushed.push_back((at.log_end, self.done_bytes));
+        }
+        let mut bytes = self.confirmed_bytes;
+        while let Some((_, done)) = self.unflushed.pop_front_if(|(end, _)| *end <= at.offset) {
+            bytes = done;
+        }
+        bytes
+    }
 }
 
 impl Stream {
@@ -62,6 +88,7 @@ impl Stream {
             waiting: Vec::new(),
             done_bytes: 0,
             confirmed_bytes: 0,
+            unflushed: VecDeque::new(),
         };
         let number = self.next_number;
         self.next_number = number.wrapping_add(1);
@@ -187,10 +214,17 @@ impl Fetcher {
     fn confirmation(
         &mut self,
         id: PartitionId,
-        at: FetchPosition,
+        mut at: FetchPosition,
         max_bytes: i32,
     ) -> Option<ToLeader> {
         let followed = self.followed.get_mut(&id)?;
+        if at.awaits_flush() {
+            let known = followed.named.filter(|_| followed.number.is_some())?;
+            // A replica that catches up may have confirmed more than is durable.
+            if at.offset <= known.position.offset {
+                (at.offset, at.last_epoch) = (known.position.offset, known.position.last_epoch);
+            }
+        }
         let position = Position {
             offset: at.offset,
             last_epoch: at.last_epoch,
@@ -216,7 +250,7 @@ impl Fetcher {
         if !streamed.waiting.is_empty() {
             self.stream.ready.push(number);
         }
-        let done_bytes = streamed.done_bytes;
+        let done_bytes = streamed.bytes_before(at);
         let confirmed_bytes = std::mem::replace(&mut streamed.confirmed_bytes, done_bytes);
         (!is_known || confirmed_bytes != done_bytes).then_some(ToLeader::Confirm {
             number,

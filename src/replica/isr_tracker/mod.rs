@@ -112,6 +112,8 @@ pub struct IsrTracker {
     confirms_flush: bool,
     /// See [`Self::propose_successor`].
     proposes_successor: bool,
+    /// The in-sync followers that must remain if a slow one is left out.
+    needed_followers: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -139,6 +141,10 @@ struct Follower {
     has_copied: bool,
     /// See [`IsrTracker::expel`].
     is_expelled: bool,
+    /// See [`IsrTracker::set_slow`].
+    delays_writes: bool,
+    /// It delays writes, and the ISR is large enough without it.
+    is_left_out: bool,
     /// For [`FollowerView`].
     has_moved: bool,
     retries: u8,
@@ -237,7 +243,26 @@ impl IsrTracker {
         self.recovering = recovering;
         self.proposes_successor = false;
         self.confirms_flush = false;
+        self.leave_out_slow();
         self.assert_invariants();
+    }
+
+    /// Names the followers whose disks are much slower than the others. They stay out of the ISR as long as it
+    /// has `min_isr` members without them, and at least two.
+    pub(crate) fn set_slow(&mut self, slow: &[BrokerId], min_isr: usize) {
+        for follower in &mut self.followers {
+            follower.delays_writes = slow.contains(&follower.id);
+        }
+        self.needed_followers = min_isr.max(2) - 1;
+        self.leave_out_slow();
+    }
+
+    fn leave_out_slow(&mut self) {
+        let is_prompt = |f: &&Follower| f.in_sync && !f.delays_writes && !f.is_expelled;
+        let has_enough = self.followers.iter().filter(is_prompt).count() >= self.needed_followers;
+        for follower in &mut self.followers {
+            follower.is_left_out = follower.delays_writes && has_enough;
+        }
     }
 
     /// Makes a request due, even without a change. It tells the controller that the leader has all
@@ -338,7 +363,7 @@ impl IsrTracker {
     /// The highest possible high watermark, if the leader itself permits `own`.
     pub fn high_watermark_bound(&self, own: Offset) -> Offset {
         let counted = self.followers.iter().filter(|f| {
-            let is_candidate = (f.keeps_up && f.is_eligible)
+            let is_candidate = (f.keeps_up && f.is_eligible && !f.is_left_out)
                 || self.change.as_ref().is_some_and(|c| c.includes(f.id));
             f.in_sync || (is_candidate && !has_bug(Bug::IgnoredProposal))
         });
@@ -397,7 +422,7 @@ impl IsrTracker {
             id: follower.id,
             log_end: follower.log_end,
             in_sync: follower.in_sync,
-            is_awaited: follower.in_sync || follower.keeps_up,
+            is_awaited: follower.in_sync || (follower.keeps_up && !follower.is_left_out),
             has_moved: std::mem::take(&mut follower.has_moved),
             retries: follower.retries,
         });
@@ -434,7 +459,7 @@ impl IsrTracker {
     ) -> Option<SmallVec<Member, 4>> {
         if self.change.is_none() {
             let stays = |f: &&Follower| match f.in_sync {
-                true => !f.is_slow(now, max_lag) && !f.is_expelled,
+                true => !f.is_slow(now, max_lag) && !f.is_expelled && !f.is_left_out,
                 false => f.may_join(leader),
             };
             let members = self.followers.iter().filter(stays);
@@ -500,6 +525,8 @@ impl Follower {
             behind: None,
             has_copied: false,
             is_expelled: false,
+            delays_writes: false,
+            is_left_out: false,
             has_moved: false,
             retries: 0,
         }
@@ -544,6 +571,7 @@ impl Follower {
     fn may_join(&self, leader: LeaderOffsets) -> bool {
         !self.in_sync
             && self.is_eligible
+            && !self.is_left_out
             && (self.has_copied || self.log_end >= leader.log_end)
             && self.log_end >= leader.high_watermark
             && (self.log_end >= leader.epoch_start || has_bug(Bug::EarlyIsrEntry))

@@ -49,6 +49,31 @@ fn requested(
 }
 
 #[test]
+fn slow_follower_stays_out_only_while_the_isr_is_large_enough_without_it() {
+    let (mut tracker, offsets) = (tracker(&[1, 2, 3]), leader(10, 10));
+    for id in [2, 3] {
+        tracker.fetched(follower(id), at(10, 0), offsets);
+    }
+    for (slow, min_isr) in [(&[3][..], 3), (&[2, 3], 2), (&[2, 3], 1)] {
+        tracker.set_slow(slow, min_isr);
+        assert_eq!(requested(&mut tracker, 0, offsets), None);
+    }
+    tracker.set_slow(&[3], 2);
+    assert_eq!(requested(&mut tracker, 0, offsets), Some(vec![2]));
+
+    tracker.committed(LEADER, &[1, 2, 3], &[1, 2], false);
+    assert_eq!(
+        tracker.fetched(follower(3), at(10, 0), offsets),
+        Some(false)
+    );
+    tracker.fetched(follower(2), at(20, 0), leader(10, 20));
+    assert_eq!(tracker.high_watermark_bound(20), 20);
+
+    tracker.committed(LEADER, &[1, 2, 3], &[1], false);
+    assert_eq!(requested(&mut tracker, 0, offsets), Some(vec![3]));
+}
+
+#[test]
 fn high_watermark_waits_for_the_slowest_member_of_the_isr() {
     // ISR, offsets fetched by 2 and 3, the leader's own end, expected bound.
     let cases = [

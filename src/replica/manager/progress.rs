@@ -1,9 +1,10 @@
 //! Shows the active partitions to the [watch of progress](crate::progress).
 
 use std::path::Path;
+use std::time::Duration;
 
 use super::ReplicaManager;
-use crate::progress::{Cause, Facts, Finding, Limits, Watch};
+use crate::progress::{Cause, Facts, Finding, Limits, SlowFollowers, Watch};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicId};
 use klamm_base::metadata::MetadataImage;
 
@@ -14,6 +15,7 @@ pub struct Surroundings<'a> {
     pub is_cut_off: bool,
     /// Brokers that do not answer large messages.
     pub unreached: &'a [BrokerId],
+    pub followers: &'a SlowFollowers,
 }
 
 impl ReplicaManager {
@@ -52,6 +54,9 @@ impl ReplicaManager {
             }
             if let Some(offset) = seen.and_then(|it| it.shorter_from) {
                 self.note_shorter_log(partition.name(), offset, now);
+            }
+            if finding.transfers_leadership && finding.cause == Some(Cause::Disk) {
+                partition.expect_replacement();
             }
             for follower in &finding.expelled {
                 partition.expel(*follower);
@@ -101,6 +106,10 @@ impl Facts for BrokerFacts<'_> {
 
     fn is_unreached(&self, id: BrokerId) -> bool {
         self.surroundings.unreached.contains(&id)
+    }
+
+    fn flush_delay(&self, id: BrokerId) -> Option<Duration> {
+        self.surroundings.followers.flush_delay(id)
     }
 
     fn leads(&self, (topic, number): (TopicId, i32)) -> bool {

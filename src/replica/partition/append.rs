@@ -21,7 +21,7 @@ pub struct PartitionAppend {
     pub first_offset: Offset,
     pub log_append_time: TimestampMs,
     pub log_start_offset: Offset,
-    /// The first epoch of this broker's lead; see [`super::Awaited::Acknowledged`].
+    /// The first epoch of this broker's lead; see [`super::OffsetWatch::new`].
     pub led_since: LeaderEpoch,
     /// As requested, unless a leadership transfer needs more.
     pub acks: Acks,
@@ -197,7 +197,9 @@ impl Partition {
         if !state.is_online() {
             state.wake_all(&mut signals);
         }
+        let flushes = state.flushes.take();
         raise(state, signals);
+        self.report_flush(flushes);
     }
 
     /// The result of an [`OffsetWatch`](super::OffsetWatch), without waiting.

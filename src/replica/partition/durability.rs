@@ -4,12 +4,14 @@ use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::PartitionRegistration;
 
-/// Whether followers copy the topic on their second connection, so that its flushes delay no other topic.
-pub(crate) fn has_durable_stream(config: &TopicConfig) -> bool {
-    config.flush == Flush::OnAck || config.flush_messages == 1
+/// Whether a record is committed only when every in-sync replica has it on disk. Followers copy the other topics
+/// on their second connection, so that no flush delays those.
+pub(crate) fn commits_from_disk(config: &TopicConfig) -> bool {
+    config.flush != Flush::Background || config.flush_messages == 1
 }
 
-pub(super) fn flushes_on_ack(
+/// Whether the leader's disk must have a record before it is acknowledged with `acks=1`.
+pub(super) fn flushes_acks_1(
     own: BrokerId,
     registration: &PartitionRegistration,
     config: &TopicConfig,
@@ -17,15 +19,14 @@ pub(super) fn flushes_on_ack(
     let by_setting = match config.flush {
         Flush::OnAck => true,
         Flush::Background => false,
-        // An acknowledged record is in two memories, or on one disk. The replicas that a reassignment
-        // adds do not count, because a cancellation drops them at once.
+        // No follower is about to copy the record. The replicas that a reassignment adds do not count,
+        // because a cancellation drops them at once.
         Flush::Auto => {
             let mut lasting = registration.isr.iter();
-            registration.isr.contains(&own)
-                && lasting.all(|id| *id == own || registration.adding().contains(id))
+            lasting.all(|id| *id == own || registration.adding().contains(id))
         }
     };
-    by_setting || keeps_last_copy(own, registration)
+    by_setting || config.flush_messages == 1 || keeps_last_copy(own, registration)
 }
 
 /// Whether `own` leads and stays, and a reassignment may drop replicas without a new one joining the

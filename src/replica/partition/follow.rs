@@ -5,11 +5,13 @@
 //!   where the fetch started, so a late or repeated answer changes nothing
 //! - diverging records are removed first, then records are appended, and only then the high
 //!   watermark and the log start offset rise
-//! - a fetch names only an offset that is durable here, if acknowledgements wait for the disk or the
-//!   fetch may let this replica join the ISR
+//! - a position names only an offset that is durable here, if commits wait for the disk or the
+//!   position may let this replica join the ISR
 //! - an [incomplete](super::incomplete) replica does not fetch, so it never joins the ISR
 //! - an in-sync replica never removes records below its high watermark, unless the leader was
 //!   elected uncleanly. It stops following instead, because one of the two logs is damaged.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tracing::{info, warn};
@@ -17,6 +19,7 @@ use tracing::{info, warn};
 use super::Partition;
 use super::role::Role;
 use super::state::{State, end_append};
+use crate::flushes::Flushes;
 use crate::waiters::Signals;
 use klamm_base::coordinator_topics;
 use klamm_base::deliberate_bug::{Bug, has_bug};
@@ -32,18 +35,24 @@ const BEFORE_START: Offset = -1;
 /// Where a follower continues to fetch. The leader compares it with its own log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
-    /// The log end offset.
+    /// The end of the records that the follower may confirm.
     pub offset: Offset,
-    /// The epoch of the last record; −1 without records. Epochs without records do not count: the
+    /// Higher than `offset` while further records are being flushed.
+    pub log_end: Offset,
+    /// The epoch of the record before `offset`; −1 without records. Epochs without records do not count: the
     /// leader may not know them (KAFKA-15608).
     pub last_epoch: LeaderEpoch,
     pub log_start: Offset,
-    /// The fetch must wait, because the leader would take records for durable that are not.
-    pub awaits_flush: bool,
     /// The replica is outside of the ISR.
     pub is_joining: bool,
     /// The high watermark here, if consumers wait for the next one (KIP-1166).
     pub read_to: Option<Offset>,
+}
+
+impl FetchPosition {
+    pub fn awaits_flush(&self) -> bool {
+        self.offset < self.log_end
+    }
 }
 
 /// The leader's answer for a partition without divergence.
@@ -92,8 +101,13 @@ impl FollowError {
 }
 
 impl Partition {
-    /// Where to fetch next; `None` if this broker does not follow in this epoch.
-    pub fn fetch_position(&self, leader_epoch: LeaderEpoch) -> Option<FetchPosition> {
+    /// Where to fetch next; `None` if this broker does not follow in this epoch. If the position
+    /// [awaits a flush](FetchPosition::awaits_flush), `flushes` gets this partition when it may have changed.
+    pub fn fetch_position(
+        &self,
+        leader_epoch: LeaderEpoch,
+        flushes: &Arc<Flushes>,
+    ) -> Option<FetchPosition> {
         let mut state = self.state.lock();
         let recovering = matches!(
             state.role,
@@ -109,7 +123,11 @@ impl Partition {
         }
         let (doubts_log_start, has_readers) =
             (state.doubts_log_start, state.appends_with_readers > 0);
-        let (is_joining, awaits_flush) = (state.is_joining, state.awaits_flush());
+        let is_joining = state.is_joining;
+        let awaits_flush = state.awaits_flush() && !has_bug(Bug::UnflushedConfirmation);
+        if awaits_flush {
+            state.flushes = Some(flushes.clone());
+        }
         let log = state.followed(leader_epoch).ok()?;
         log.check_online().ok()?;
         if doubts_log_start {
@@ -117,38 +135,45 @@ impl Partition {
                 offset: BEFORE_START,
                 last_epoch: NO_LEADER_EPOCH,
                 log_start: log.log_start_offset(),
-                awaits_flush: false,
+                log_end: BEFORE_START,
                 is_joining,
                 read_to: None,
             });
         }
-        let (offset, log_start) = (log.log_end_offset(), log.log_start_offset());
+        let (log_start, log_end) = (log.log_start_offset(), log.log_end_offset());
+        let offset = match awaits_flush {
+            true => log.durable_end().max(log_start),
+            false => log_end,
+        };
         let last_epoch = (offset > log_start)
             .then(|| log.epoch_for_offset(offset - 1))
             .flatten();
-        if awaits_flush {
-            log.request_flush();
-        }
         Some(FetchPosition {
             offset,
             last_epoch: last_epoch.unwrap_or(NO_LEADER_EPOCH),
             log_start,
-            awaits_flush,
+            log_end,
             is_joining,
             read_to: has_readers.then(|| log.high_watermark()),
         })
     }
 
+    /// Call it without the lock.
+    pub(super) fn report_flush(&self, flushes: Option<Arc<Flushes>>) {
+        if let Some(flushes) = flushes {
+            flushes.add((self.topic_id, self.name.partition));
+        }
+    }
+
     /// Appends the records that were fetched from `offset` on, and takes over the leader's high
-    /// watermark and log start offset. Returns the offset up to which the log must be flushed
-    /// before the next fetch, if it must.
+    /// watermark and log start offset.
     pub fn append_as_follower(
         &self,
         leader_epoch: LeaderEpoch,
         offset: Offset,
         fetched: &FetchedRecords,
         now: TimestampMs,
-    ) -> Result<Option<Offset>, FollowError> {
+    ) -> Result<(), FollowError> {
         let mut state = self.lock_active();
         state.followed_at(leader_epoch, offset)?;
         state.uncompared_end = None;
@@ -156,10 +181,12 @@ impl Partition {
         state.is_joining |= fetched.high_watermark > offset;
         state.leader_high_watermark = state.leader_high_watermark.max(fetched.high_watermark);
         if !state.check_copy(fetched, now)? {
-            return Ok(None);
+            return Ok(());
         }
         let (is_joining, is_moving) = (state.is_joining, state.is_moving_here);
+        let is_catching_up = state.is_catching_up(offset);
         let log = state.followed_at(leader_epoch, offset)?;
+        log.set_catching_up(is_catching_up);
         let appended = match fetched.records.is_empty() {
             true => Ok(()),
             false => self.append_fetched(log, &fetched.records, leader_epoch, is_moving, now),
@@ -173,7 +200,6 @@ impl Partition {
             // The first batch of the copy has deleted records, and the metadata may not know that.
             deleted = step_aside(|| log.store_log_start_offset()).map(|()| true);
         }
-        let unflushed = state.awaits_flush().then_some(end);
         state.flush_to_join();
         state.has_refused |= appended.is_err();
         match &appended {
@@ -184,7 +210,7 @@ impl Partition {
         let signals = state.followed_to(fetched);
         end_append(state, signals);
         deleted?;
-        appended.map(|()| unflushed)
+        appended
     }
 
     fn append_fetched(
@@ -370,15 +396,6 @@ impl State {
         }
         self.doubts_log_start = false;
         Ok(())
-    }
-
-    /// See [`super::Awaited::Flushed`].
-    pub(super) fn is_flushed(&mut self, leader_epoch: LeaderEpoch, offset: Offset) -> bool {
-        let awaits_flush = self.is_online() && self.awaits_flush();
-        self.followed(leader_epoch).map_or(true, |log| {
-            let waits = awaits_flush && log.log_end_offset() >= offset;
-            !waits || log.durable_end() >= offset
-        })
     }
 
     /// The log, if this broker follows a leader in this epoch.

@@ -1,7 +1,7 @@
 //! One partition on this broker: a lock around its log and role, and the requests that wait for it.
 //!
 //! Invariants: `log_start ≤ high_watermark ≤ log_end`; the high watermark never decreases within a
-//! leader epoch; with `flush = on-ack` it never exceeds the durable end of the log; waiters are
+//! leader epoch; unless `flush = background`, that of a leader never exceeds its durable end; waiters are
 //! woken after the lock is released; the lock is never held across an await.
 
 mod append;
@@ -34,7 +34,7 @@ use std::time::Duration;
 
 pub use self::append::PartitionAppend;
 pub use self::closed::ClosedPartition;
-pub(crate) use self::durability::has_durable_stream;
+pub(crate) use self::durability::commits_from_disk;
 pub use self::follow::{FetchPosition, FetchedRecords, FollowError};
 use self::lock::PartitionLock;
 use self::marked::MarkedFollowers;
@@ -49,7 +49,7 @@ use self::state::{State, raise};
 use self::upkeep::NO_SUSPICION;
 pub use self::upkeep::PurgeQuestion;
 pub use self::uploads::{UploadStamp, UploadState};
-pub use self::watch::{Awaited, OffsetWatch};
+pub use self::watch::OffsetWatch;
 use crate::waiters::Signals;
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::deliberate_bug::{Bug, has_bug};
@@ -180,11 +180,7 @@ impl Partition {
                 start_offset: start,
                 end_offset: log.log_end_offset(),
             }),
-            // On a follower, only its own fetches wait for the disk.
-            waiting_produces: match state.role.is_leader() {
-                true => state.committed.len() + state.durable.len(),
-                false => 0,
-            },
+            waiting_produces: state.committed.len() + state.durable.len(),
             waiting_fetches: state.readable.len() + state.stable.len(),
         })
     }
@@ -207,12 +203,15 @@ impl Partition {
             return RoleChange::None;
         };
         let leader_epoch = registration.leader_epoch;
-        let flush_on_ack = durability::flushes_on_ack(broker_id, registration, config);
+        state.flushes_acks_1 = durability::flushes_acks_1(broker_id, registration, config);
+        let flush_on_ack =
+            commits_from_disk(config) || durability::keeps_last_copy(broker_id, registration);
         log.set_config(config.clone());
         let start = log.partition_start();
         log.set_uploads(registration.uploads(), registration.deleted_before);
         let has_new_start = log.partition_start() != start || registration.deleted_before > start;
         log.set_replicated(registration.replicas.len() > 1);
+        log.set_catching_up(false);
         log.set_flush_on_ack(flush_on_ack);
         log.set_follower(registration.leader != broker_id);
         let mut signals = Signals::new();
@@ -289,7 +288,12 @@ impl Partition {
         if !is_same_lead {
             state.wake_all(&mut signals);
         }
+        // A follower may no longer have to wait for its disk.
+        let flushes = state.flushes.take();
         raise(guard, signals);
+        if !has_bug(Bug::LostFlushWakeUp) {
+            self.report_flush(flushes);
+        }
         match (led, leads) {
             (_, true) if !is_same_lead => RoleChange::Elected,
             (true, false) => RoleChange::Resigned,

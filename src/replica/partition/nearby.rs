@@ -198,10 +198,22 @@ mod tests {
     fn follower_serves_committed_records_and_wakes_its_consumers() {
         let (_, follower) = pair();
         let (route, partition) = (route(&follower, NEAR), follower.partition(0));
-        assert_eq!(partition.fetch_position(0).unwrap().read_to, None);
+        assert_eq!(
+            partition
+                .fetch_position(0, &Default::default())
+                .unwrap()
+                .read_to,
+            None
+        );
         let at = |offset| consume(&follower, &route, offset);
         assert_eq!([0, 2, 3, 4].map(at), [Ok(2), Ok(0), Ok(0), Err(OWN)]);
-        assert_eq!(partition.fetch_position(0).unwrap().read_to, Some(2));
+        assert_eq!(
+            partition
+                .fetch_position(0, &Default::default())
+                .unwrap()
+                .read_to,
+            Some(2)
+        );
         let signals = [Isolation::ReadUncommitted, Isolation::ReadCommitted].map(|isolation| {
             let signal = Arc::new(Signal::default());
             partition.watch_readable(isolation, signal.clone());

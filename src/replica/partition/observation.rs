@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::Partition;
-use super::durability::has_durable_stream;
+use super::durability::commits_from_disk;
 use super::lock::Locked;
 use super::role::Role;
-use super::state::{Acks, State};
+use super::state::{State, own_progress};
 use crate::progress::{Lead, Observation};
 use klamm_base::ids::BrokerId;
 use klamm_storage::Log;
@@ -51,6 +51,14 @@ impl Partition {
         })
     }
 
+    /// The controller is about to replace this leader, so `acks=1` waits for its slow disk until the metadata changes.
+    /// The followers then have every acknowledged record.
+    pub(crate) fn expect_replacement(&self) {
+        if let Some(mut state) = self.state.try_lock_for(LOCK_WAIT) {
+            state.flushes_acks_1 = true;
+        }
+    }
+
     /// Stops waiting for a follower that copies nothing. [`Self::request_isr`] has the effect.
     pub(crate) fn expel(&self, follower: BrokerId) {
         if let Some(mut state) = self.state.try_lock_for(LOCK_WAIT)
@@ -64,8 +72,8 @@ impl Partition {
 
 impl State {
     fn observe_lead(&mut self) -> Option<Lead> {
-        let stored = self.reached(Acks::Leader);
         let log = self.log.as_ref()?;
+        let stored = own_progress(log);
         let Role::Leader(leadership) = &mut self.role else {
             return None;
         };
@@ -81,7 +89,7 @@ impl State {
             stored,
             log_end: log.log_end_offset(),
             min_isr: config.min_insync_replicas.required(leadership.replicas),
-            is_durable: has_durable_stream(config),
+            is_durable: commits_from_disk(config),
             followers: followers
                 .map(|it| it.tracker.take_views())
                 .unwrap_or_default(),

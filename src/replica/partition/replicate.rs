@@ -10,6 +10,7 @@ use std::time::Duration;
 use smallvec::SmallVec;
 
 use super::Partition;
+use super::durability::commits_from_disk;
 use super::followers::{Followers, Offsets, Subscriber};
 use super::read::{PartitionRead, ReadRequest, divergence, plan};
 use super::role::Role;
@@ -220,12 +221,13 @@ impl Partition {
     }
 
     /// Checks the followers' lag, and returns the change of the ISR to request from the controller,
-    /// if one is due. Every request needs a call of [`Self::isr_answered`].
+    /// if one is due. Every request needs a call of [`Self::isr_answered`]. `slow` has the followers with slow disks.
     pub fn request_isr(
         &self,
         now: Mono,
         max_lag: Duration,
         urgency: Urgency,
+        slow: &[BrokerId],
         is_eligible: impl Fn(BrokerId, i64) -> bool,
     ) -> Option<IsrRequest> {
         let mut guard = self.state.lock();
@@ -233,8 +235,11 @@ impl Partition {
         if let Some(request) = &state.offline_transfer {
             return Some(IsrRequest::clone(request));
         }
+        let replicas = state.role.leadership().ok()?.replicas;
         let (log, followers, offsets) = state.following().ok()?;
-        let tracker = &mut followers.tracker;
+        let (tracker, config) = (&mut followers.tracker, log.config());
+        let slow = if commits_from_disk(config) { slow } else { &[] };
+        tracker.set_slow(slow, config.min_insync_replicas.required(replicas));
         tracker.review(now, max_lag, offsets, is_eligible);
         let transfer = followers.transfer.as_mut();
         let successor = transfer.and_then(|it| it.advance(tracker, offsets.log_end, urgency, now));

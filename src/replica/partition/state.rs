@@ -3,10 +3,12 @@
 //! Waiting requests are woken after the lock is released, so they never run under it.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use super::IsrRequest;
 use super::lock::Locked;
 use super::role::Role;
+use crate::flushes::Flushes;
 use crate::progress::Appends;
 use crate::waiters::{OffsetWaiters, Signals};
 use klamm_base::ErrorCode;
@@ -38,9 +40,12 @@ pub(super) struct State {
     pub(super) copy_source: Option<(BrokerId, Offset)>,
     /// Produce requests, by the high watermark for which they wait.
     pub(super) committed: OffsetWaiters,
-    /// What waits only for this broker's disk, by the durable end: produce requests (acks=1 with
-    /// `flush = on-ack`), and on a follower the next fetch.
+    /// Produce requests with `acks=1`, by the durable end for which they wait.
     pub(super) durable: OffsetWaiters,
+    /// See [`flushes_acks_1`](super::durability::flushes_acks_1).
+    pub(super) flushes_acks_1: bool,
+    /// The fetcher that waits for the next flush of this follower.
+    pub(super) flushes: Option<Arc<Flushes>>,
     /// Fetch requests, by the high watermark or last stable offset for which they wait.
     pub(super) readable: OffsetWaiters,
     pub(super) stable: OffsetWaiters,
@@ -102,6 +107,8 @@ impl State {
             copy_source: None,
             committed: OffsetWaiters::default(),
             durable: OffsetWaiters::default(),
+            flushes_acks_1: false,
+            flushes: None,
             readable: OffsetWaiters::default(),
             stable: OffsetWaiters::default(),
             deletions: Signals::new(),
@@ -121,13 +128,13 @@ impl State {
     }
 
     /// The offset up to which records are acknowledged: the high watermark, or the end of this
-    /// broker's log. With `flush = on-ack`, only the durable part counts.
+    /// broker's log or of its durable part.
     pub(super) fn reached(&self, acks: Acks) -> Offset {
         let Some(log) = &self.log else { return 0 };
-        if acks == Acks::All && !has_bug(Bug::EarlyAcknowledgement) {
-            log.high_watermark()
-        } else {
-            own_progress(log)
+        match acks {
+            Acks::All if !has_bug(Bug::EarlyAcknowledgement) => log.high_watermark(),
+            Acks::Leader | Acks::None if !self.flushes_acks_1 => log.log_end_offset(),
+            _ => own_progress(log),
         }
     }
 
@@ -170,14 +177,18 @@ impl State {
         }
     }
 
-    /// Whether the next fetch of this follower must wait for the disk. Below the leader's high
-    /// watermark, a fetch cannot let it join the ISR, so it catches up at full speed.
+    /// Whether this follower is outside of the ISR and lacks committed records. Its confirmations cannot let it
+    /// join, so it copies at full speed and takes no part in the group commit.
+    pub(super) fn is_catching_up(&self, log_end: Offset) -> bool {
+        self.is_joining && log_end < self.leader_high_watermark
+    }
+
+    /// Whether this follower has records that it may confirm only after a flush.
     pub(super) fn awaits_flush(&self) -> bool {
         self.log.as_ref().is_some_and(|log| {
             let end = log.log_end_offset();
-            let may_join = self.is_joining && end >= self.leader_high_watermark;
-            (log.flush_on_ack() || (may_join && !has_bug(Bug::UnsyncedNewReplica)))
-                && log.durable_end() < end
+            let may_join = self.is_joining && !has_bug(Bug::UnsyncedNewReplica);
+            (log.flush_on_ack() || may_join) && !self.is_catching_up(end) && log.durable_end() < end
         })
     }
 
@@ -255,8 +266,8 @@ impl State {
     }
 }
 
-/// The end of what this broker itself may acknowledge.
-fn own_progress(log: &Log) -> Offset {
+/// The end of the records that may be committed, as far as this broker is concerned.
+pub(super) fn own_progress(log: &Log) -> Offset {
     if log.flush_on_ack() {
         log.durable_end()
     } else {

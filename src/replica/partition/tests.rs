@@ -196,7 +196,7 @@ fn isr_changes_are_requested_once_and_end_with_the_metadata() {
     fetch(&partition, 2, 1, 0).unwrap();
     assert!(fetch(&partition, 3, 1, 0).unwrap().isr_change_is_due);
     let request = || {
-        partition.request_isr(Mono::ZERO, LAG, Default::default(), |_, epoch| {
+        partition.request_isr(Mono::ZERO, LAG, Default::default(), &[], |_, epoch| {
             epoch == BROKER_EPOCH
         })
     };
@@ -225,7 +225,7 @@ fn replica_that_was_added_again_joins_only_after_a_fetch() {
     // The controller has removed replica 3, and then added it again. This broker sees only the result.
     replicas.change(|partition| partition.leader_epoch += 1);
     let request = || {
-        partition.request_isr(Mono::ZERO, LAG, Default::default(), |_, epoch| {
+        partition.request_isr(Mono::ZERO, LAG, Default::default(), &[], |_, epoch| {
             epoch == BROKER_EPOCH
         })
     };
@@ -239,11 +239,13 @@ fn acknowledgement_that_was_woken_too_early_is_woken_again() {
     let manager = replica_manager_without_flushers(OWN);
     let mut replicas = Replicas::on(manager, vec![registration(OWN, &[1])]);
     let (partition, signal) = (replicas.partition(0), Arc::new(Signal::default()));
-    let awaited = Awaited::Acknowledged {
-        acks: Acks::Leader,
-        led_since: 0,
-    };
-    let mut watch = OffsetWatch::new(partition.clone(), awaited, append(&partition), &signal);
+    let mut watch = OffsetWatch::new(
+        partition.clone(),
+        Acks::Leader,
+        0,
+        append(&partition),
+        &signal,
+    );
     // For a moment, the acknowledgement does not have to wait for the disk.
     replicas.change(|partition| partition.isr = [1, 2].into_iter().collect());
     replicas.change(|partition| partition.isr = [1].into_iter().collect());
@@ -321,10 +323,13 @@ fn copy_record(partition: &Partition, high_watermark: Offset) -> bool {
         log_start: 0,
         purged_to: None,
     };
-    let flush_to = partition.append_as_follower(0, offset, &fetched, NOW);
-    let awaits_flush = partition.fetch_position(0).unwrap().awaits_flush;
-    assert_eq!(flush_to.unwrap().is_some(), awaits_flush);
-    awaits_flush
+    partition
+        .append_as_follower(0, offset, &fetched, NOW)
+        .unwrap();
+    partition
+        .fetch_position(0, &Arc::default())
+        .unwrap()
+        .awaits_flush()
 }
 
 #[test]
@@ -337,16 +342,25 @@ fn follower_flushes_before_each_fetch_that_could_let_it_join_the_isr() {
             assert!(copy_record(&partition, 2));
             replicas.manager.logs.flush_pending();
             assert_eq!(partition.with_log(|log| log.durable_end()), Some(end));
-            assert!(!partition.fetch_position(0).unwrap().awaits_flush);
+            assert!(
+                !partition
+                    .fetch_position(0, &Arc::default())
+                    .unwrap()
+                    .awaits_flush()
+            );
         }
         replicas.change(|partition| partition.isr.push(OWN));
-        assert!(!copy_record(&partition, 3), "it is in sync");
+        assert_eq!(
+            copy_record(&partition, 3),
+            flush == Flush::Auto,
+            "it is in sync"
+        );
     }
 }
 
 #[test]
 fn follower_with_old_metadata_learns_from_the_high_watermark_that_it_must_flush() {
-    let replicas = following(&[1, 2], Flush::Auto);
+    let replicas = following(&[1, 2], Flush::Background);
     let partition = replicas.partition(0);
     assert!(!copy_record(&partition, 0));
     assert!(!copy_record(&partition, 3));
@@ -360,7 +374,44 @@ fn new_leader_epoch_makes_a_follower_outside_of_the_isr_flush() {
     assert!(!copy_record(&partition, 100));
     // The next leader may have a lower high watermark.
     replicas.change(|partition| partition.leader_epoch += 1);
-    assert!(partition.fetch_position(1).unwrap().awaits_flush);
+    assert!(
+        partition
+            .fetch_position(1, &Arc::default())
+            .unwrap()
+            .awaits_flush()
+    );
+}
+
+#[test]
+fn by_default_records_are_committed_from_the_disk_and_acks_1_waits_only_without_followers() {
+    let manager = replica_manager_without_flushers(OWN);
+    let mut replicas = Replicas::on(manager, vec![registration(OWN, &[1, 2])]);
+    replicas.config.flush = Flush::Auto;
+    replicas.apply();
+    let partition = replicas.partition(0);
+    let acknowledged =
+        |end| [Acks::Leader, Acks::All].map(|it| partition.is_acknowledged(it, 0, end));
+    let end = append(&partition);
+    fetch(&partition, 2, end, 0).unwrap();
+    assert_eq!(acknowledged(end), [Ok(true), Ok(false)]);
+    replicas.manager.logs.flush_pending();
+    assert_eq!(acknowledged(end), [Ok(true), Ok(true)]);
+
+    replicas.change(|partition| partition.isr = [1].into());
+    let end = append(&partition);
+    assert_eq!(acknowledged(end)[0], Ok(false));
+    replicas.manager.logs.flush_pending();
+    assert_eq!(acknowledged(end)[0], Ok(true));
+}
+
+#[test]
+fn log_is_reported_for_an_election_only_after_its_flush() {
+    let mut replicas = following(&[1, 2], Flush::Background);
+    copy_record(&replicas.partition(0), 0);
+    replicas.change(|it| (it.leader, it.leader_epoch) = (-1, 1));
+    assert!(replicas.manager.report(7).leaderless.is_empty());
+    replicas.manager.logs.flush_pending();
+    assert_eq!(replicas.manager.report(7).leaderless.len(), 1);
 }
 
 fn reassign(replicas: &mut Replicas, adding: &[BrokerId], removing: &[BrokerId]) {
@@ -378,7 +429,7 @@ fn leader_confirms_fewer_replicas_only_after_its_flush() {
     for follower in [2, 3] {
         fetch(&partition, follower, end, 0).unwrap();
     }
-    let request = || partition.request_isr(Mono::ZERO, LAG, Default::default(), |_, _| true);
+    let request = || partition.request_isr(Mono::ZERO, LAG, Default::default(), &[], |_, _| true);
     reassign(&mut replicas, &[], &[2, 3]);
     assert!(partition.isr_change_is_due());
     assert_eq!(request(), None);
@@ -423,7 +474,7 @@ fn incomplete_replica_neither_fetches_nor_leads_until_its_state_is_rebuilt() {
         .truncate_as_follower(0, 5, diverging, NOW)
         .unwrap();
     assert_eq!(partition.take_suspicion(), Some(0));
-    assert_eq!(partition.fetch_position(0), None);
+    assert_eq!(partition.fetch_position(0, &Arc::default()), None);
     let applied = replicas.change(|it| (it.leader, it.leader_epoch) = (OWN, 1));
     assert!(applied.elected.is_empty());
     assert_eq!(latest(&partition), Err(ErrorCode::KafkaStorageError));

@@ -1,4 +1,4 @@
-//! Waits until an offset of a partition is acknowledged or flushed.
+//! Waits until an offset of a partition is acknowledged.
 //!
 //! Invariant: a check that returns "not yet" leaves the watch registered, under the same lock. A
 //! partition may therefore wake its waiters at any time and for any reason.
@@ -9,40 +9,35 @@ use super::Partition;
 use super::state::{Acks, State};
 use crate::waiters::{OffsetWaiters, Signal, Ticket};
 use klamm_base::ErrorCode;
-use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, Offset};
-
-/// What must happen to the records before an offset.
-#[derive(Clone, Copy, Debug)]
-pub enum Awaited {
-    /// The leader may acknowledge them, and has led without a break since the epoch `led_since`.
-    Acknowledged { acks: Acks, led_since: LeaderEpoch },
-    /// They are durable on this follower, or no longer have to be: after a role change, a truncation
-    /// or a failed disk.
-    Flushed { leader_epoch: LeaderEpoch },
-}
 
 /// A registered waiter; removed on drop.
 pub struct OffsetWatch {
     partition: Arc<Partition>,
-    awaited: Awaited,
+    acks: Acks,
+    led_since: LeaderEpoch,
     ticket: Ticket,
     signal: Arc<Signal>,
     is_registered: bool,
 }
 
 impl OffsetWatch {
+    /// Waits until the leader may acknowledge the records before `offset`. It must have led without a break since the epoch
+    /// `led_since`.
+    ///
     /// Call [`Self::is_reached`] before the first wait for `signal`, and after each one.
     pub fn new(
         partition: Arc<Partition>,
-        awaited: Awaited,
+        acks: Acks,
+        led_since: LeaderEpoch,
         offset: Offset,
         signal: &Arc<Signal>,
     ) -> Self {
-        let ticket = waiters(&mut partition.state.lock(), awaited).add(offset, signal.clone());
+        let ticket = waiters(&mut partition.state.lock(), acks).add(offset, signal.clone());
         Self {
             partition,
-            awaited,
+            acks,
+            led_since,
             ticket,
             signal: signal.clone(),
             is_registered: true,
@@ -53,17 +48,12 @@ impl OffsetWatch {
     pub fn is_reached(&mut self) -> Result<bool, ErrorCode> {
         let mut state = self.partition.state.lock();
         let offset = self.ticket.offset();
-        let reached = match self.awaited {
-            Awaited::Acknowledged { acks, led_since } => {
-                state.is_acknowledged(acks, led_since, offset)
-            }
-            Awaited::Flushed { leader_epoch } => Ok(state.is_flushed(leader_epoch, offset)),
-        };
-        let waiters = waiters(&mut state, self.awaited);
+        let reached = state.is_acknowledged(self.acks, self.led_since, offset);
+        let waiters = waiters(&mut state, self.acks);
         self.is_registered = reached == Ok(false);
         if !self.is_registered {
             waiters.remove(self.ticket);
-        } else if !has_bug(Bug::LostFlushWakeUp) {
+        } else {
             waiters.renew(self.ticket, &self.signal);
         }
         reached
@@ -73,16 +63,14 @@ impl OffsetWatch {
 impl Drop for OffsetWatch {
     fn drop(&mut self) {
         if self.is_registered {
-            waiters(&mut self.partition.state.lock(), self.awaited).remove(self.ticket);
+            waiters(&mut self.partition.state.lock(), self.acks).remove(self.ticket);
         }
     }
 }
 
-fn waiters(state: &mut State, awaited: Awaited) -> &mut OffsetWaiters {
-    match awaited {
-        Awaited::Acknowledged {
-            acks: Acks::All, ..
-        } => &mut state.committed,
-        _ => &mut state.durable,
+fn waiters(state: &mut State, acks: Acks) -> &mut OffsetWaiters {
+    match acks {
+        Acks::All => &mut state.committed,
+        Acks::Leader | Acks::None => &mut state.durable,
     }
 }

@@ -12,7 +12,7 @@ mod observation;
 mod tests;
 mod watch;
 
-pub use self::delays::{FollowerDelay, SlowFollowers};
+pub use self::delays::{FollowerDelay, SlowFollowers, StreamDelay};
 pub(crate) use self::observation::{Appends, Lead, Observation};
 pub(crate) use self::watch::Facts;
 pub use self::watch::{Cause, Finding, Limits, Watch};

@@ -17,6 +17,7 @@ const LIMITS: Limits = Limits {
 struct Faults {
     loses_packets: bool,
     lacks_inodes: bool,
+    flush_delay: Option<Duration>,
 }
 
 impl Facts for Faults {
@@ -26,6 +27,10 @@ impl Facts for Faults {
 
     fn is_unreached(&self, _: BrokerId) -> bool {
         self.loses_packets
+    }
+
+    fn flush_delay(&self, _: BrokerId) -> Option<Duration> {
+        self.flush_delay
     }
 
     fn leads(&self, _: (TopicId, i32)) -> bool {
@@ -227,11 +232,92 @@ fn broker_declines_leads_for_longer_each_time_unless_a_test_shows_the_cause() {
     }
 }
 
+fn flushing(follower: BrokerId, in_sync_ms: Option<u64>, joining_ms: Option<u64>) -> StreamDelay {
+    StreamDelay {
+        follower,
+        is_durable: true,
+        in_sync: in_sync_ms.map(Duration::from_millis),
+        joining: joining_ms.map(Duration::from_millis),
+    }
+}
+
+/// Whether follower 3 is left out after these reviews.
+fn is_left_out(followers: &mut SlowFollowers, seconds: u32, streams: [StreamDelay; 2]) -> bool {
+    (0..seconds).for_each(|_| followers.review(&streams, LIMITS));
+    followers.left_out().any(|id| id == 3)
+}
+
+#[test]
+fn follower_is_left_out_only_if_its_disk_is_much_slower_than_another() {
+    let after = |seconds, second, third| {
+        is_left_out(&mut SlowFollowers::default(), seconds, [second, third])
+    };
+    let fast = flushing(2, Some(1), None);
+    assert!(after(1, fast, flushing(3, Some(1500), None)));
+    assert!(!after(5, fast, flushing(3, Some(300), None)));
+    assert!(after(6, fast, flushing(3, Some(300), None)));
+    assert!(!after(60, fast, flushing(3, Some(50), None)));
+    assert!(
+        !after(60, fast, flushing(3, None, Some(5000))),
+        "it catches up"
+    );
+    let shared = flushing(2, Some(1000), None);
+    assert!(!after(60, shared, flushing(3, Some(3000), None)));
+    let background = StreamDelay {
+        is_durable: false,
+        ..flushing(3, Some(3000), None)
+    };
+    assert!(!after(60, fast, background));
+}
+
+#[test]
+fn slow_follower_stays_out_until_it_is_fast_and_longer_after_a_relapse() {
+    let followers = &mut SlowFollowers::default();
+    let with = |third| [flushing(2, Some(1), None), third];
+    for probation in [6, 12, 24] {
+        assert!(is_left_out(
+            followers,
+            1,
+            with(flushing(3, Some(2000), None))
+        ));
+        assert!(is_left_out(
+            followers,
+            100,
+            with(flushing(3, None, Some(2000)))
+        ));
+        let recovered = with(flushing(3, None, Some(1)));
+        assert!(is_left_out(followers, probation - 1, recovered));
+        assert!(!is_left_out(followers, 1, recovered));
+        assert!(followers.all().all(|(_, it)| !it.is_slow));
+    }
+}
+
+#[test]
+fn leader_transfers_leadership_if_its_disk_is_much_slower_than_a_follower() {
+    let slow_disk = [leader(|lead| {
+        lead.stored = 10;
+        lead.followers.iter_mut().for_each(|it| it.log_end = 20);
+    })];
+    for (flush_ms, seconds) in [
+        (1, 3),
+        (1000, 5),
+        (60_000, LIMITS.disk.as_secs() as usize + 1),
+    ] {
+        let mut node = Node::default();
+        node.faults.flush_delay = Some(Duration::from_millis(flush_ms));
+        assert!(!node.after(seconds - 1, &slow_disk).transfers_leadership);
+        assert!(node.after(1, &slow_disk).transfers_leadership, "{flush_ms}");
+    }
+}
+
 #[test]
 fn follower_is_slow_after_a_lasting_delay() {
     let mut followers = SlowFollowers::default();
     let mut slow_after = |seconds, second_ms, third_ms| {
-        let stream = |id, ms| (id, false, Some(Duration::from_millis(ms)));
+        let stream = |id, ms| StreamDelay {
+            is_durable: false,
+            ..flushing(id, Some(ms), None)
+        };
         for _ in 0..seconds {
             followers.review(&[stream(2, second_ms), stream(3, third_ms)], LIMITS);
         }

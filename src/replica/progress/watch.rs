@@ -14,6 +14,8 @@ use klamm_base::time::{Mono, millis};
 
 /// Reviews within [`Limits::stall`].
 pub(super) const REVIEWS: u32 = 6;
+/// A disk is slow if it takes this many times as long as the fastest other one.
+pub(super) const SLOWER: u32 = 4;
 /// A follower that asks this often for the same records does not just wait for its turn.
 const RETRIES: u8 = 3;
 /// A broker declines leads for this many times [`Limits::stall`], at first and at most.
@@ -49,6 +51,8 @@ pub(crate) trait Facts {
     fn active_epoch(&self, id: BrokerId) -> Option<i64>;
     /// Whether the broker does not answer large messages.
     fn is_unreached(&self, id: BrokerId) -> bool;
+    /// How long the broker last took to confirm records from its disk.
+    fn flush_delay(&self, id: BrokerId) -> Option<Duration>;
     fn leads(&self, partition: Key) -> bool;
     fn can_create_files(&self, log_dir: &Path) -> bool;
 }
@@ -111,7 +115,7 @@ struct Failure {
 struct Pending {
     led_since: LeaderEpoch,
     high_watermark: Standstill,
-    /// The leader's own disk, while an in-sync follower is ahead of it.
+    /// An offset that an in-sync follower has confirmed, and that the leader's own disk has not reached.
     disk: Option<Standstill>,
     followers: SmallVec<Awaited, 2>,
     /// An earlier log end offset that no possible successor has reached. `None` without such a follower.
@@ -243,10 +247,8 @@ impl Watch {
             finding.cause = is_over(since, limits.stall).then_some(Cause::Disk);
             finding.transfers_leadership = is_over(since, limits.disk);
         } else if let Some((pending, lead)) = watched.pending.as_ref().zip(lead) {
-            if pending
-                .disk
-                .is_some_and(|it| is_over(it.since, limits.disk))
-            {
+            let limit = disk_limit(lead, limits, facts);
+            if pending.disk.is_some_and(|it| is_over(it.since, limit)) {
                 finding.cause = Some(Cause::Disk);
                 finding.transfers_leadership = true;
             } else {
@@ -298,6 +300,16 @@ impl Watch {
             suspects: stuck_for(limits.stall / 2).map(|it| it.view.id).collect(),
         }
     }
+}
+
+/// How long the leader's disk may be behind a follower. Shared storage slows all replicas at once, and another
+/// leader would not help then.
+fn disk_limit(lead: &Lead, limits: Limits, facts: &impl Facts) -> Duration {
+    let in_sync = lead.followers.iter().filter(|it| it.in_sync);
+    let fastest = in_sync.filter_map(|it| facts.flush_delay(it.id)).min();
+    fastest.map_or(limits.disk, |it| {
+        (it * SLOWER).clamp(limits.stall / 3, limits.disk)
+    })
 }
 
 /// What the high watermark waits for. `None` below `min.insync.replicas`, which is reported as such.
@@ -395,8 +407,11 @@ impl Pending {
                 }),
             }
         });
-        let is_ahead = |it: &FollowerView| it.in_sync && it.log_end > lead.stored;
-        let disk = Standstill::at(lead.stored, before.and_then(|it| it.disk), now);
+        let in_sync = lead.followers.iter().filter(|it| it.in_sync);
+        let confirmed = in_sync.map(|it| it.log_end).max();
+        let disk = before.and_then(|it| it.disk).into_iter();
+        let mut disk = disk.chain(confirmed.map(|offset| Standstill { offset, since: now }));
+        let disk = disk.find(|it| lead.stored < it.offset && confirmed >= Some(it.offset));
         let committed = before.map(|it| it.high_watermark);
         let may_succeed = |it: &&FollowerView| match lead.successors[..] {
             [] => it.in_sync,
@@ -419,7 +434,7 @@ impl Pending {
             uncopied,
             led_since: lead.led_since,
             high_watermark: Standstill::at(lead.high_watermark, committed, now),
-            disk: lead.followers.iter().any(is_ahead).then_some(disk),
+            disk,
             followers: followers.collect(),
         }
     }

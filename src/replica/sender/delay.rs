@@ -1,4 +1,4 @@
-//! Measures how long a follower needs to confirm the parts of its in-sync replicas, one part at a time.
+//! Measures how long a follower needs to confirm parts, one part at a time.
 //! Pure.
 
 use std::time::Duration;
@@ -55,11 +55,14 @@ impl Delay {
         self.timed.take_if(|it| it.number == number);
     }
 
-    /// The mean delay since the last call, above the shortest one. `None` if the stream is idle.
-    pub fn take(&mut self) -> Option<Duration> {
+    /// The mean delay since the last call, or the age of an unconfirmed part, above the shortest delay. `None` if the
+    /// stream is idle.
+    pub fn take(&mut self, now: Mono) -> Option<Duration> {
         let mean = std::mem::take(&mut self.sum).checked_div(std::mem::take(&mut self.count));
-        let delay = mean.or(self.timed.as_ref().map(|_| self.last))?;
-        Some(delay.saturating_sub(self.shortest?))
+        let waiting = self.timed.as_ref().and_then(|it| it.since);
+        let delay = mean.or(waiting.map(|_| self.last))?;
+        let delay = waiting.map_or(delay, |since| delay.max(now.since(since)));
+        Some(delay.saturating_sub(self.shortest.unwrap_or(LONGEST_ROUND_TRIP)))
     }
 }
 
@@ -75,8 +78,15 @@ mod tests {
             delay.start_timing(Mono::ZERO);
             delay.confirmed(1, 50, Mono::from_millis(1));
             delay.confirmed(1, 100, Mono::from_millis(took_ms));
-            assert_eq!(delay.take(), Some(Duration::from_millis(expected_ms)));
-            assert_eq!(delay.take(), None);
+            assert_eq!(
+                delay.take(Mono::ZERO),
+                Some(Duration::from_millis(expected_ms))
+            );
+            assert_eq!(delay.take(Mono::ZERO), None);
         }
+        delay.sent(1, 200);
+        delay.start_timing(Mono::ZERO);
+        let hanging = delay.take(Mono::from_millis(5200));
+        assert_eq!(hanging, Some(Duration::from_secs(5)));
     }
 }

@@ -33,6 +33,7 @@ use super::fetch_subscription::Subscription;
 use super::isr_tracker::FollowerIdentity;
 use super::manager::ReplicaManager;
 use super::partition::Partition;
+use super::progress::StreamDelay;
 use super::throttle::{Lines, Throttles};
 use super::waiters::Signal;
 use klamm_base::hash::RandomState;
@@ -76,18 +77,24 @@ impl Senders {
     }
 
     /// The input of [`SlowFollowers::review`](crate::progress::SlowFollowers::review).
-    pub fn take_delays(&self) -> Vec<(BrokerId, bool, Option<Duration>)> {
+    pub fn take_delays(&self, now: Mono) -> Vec<StreamDelay> {
         let current = self.current.try_lock_for(LOCK_WAIT).map(|it| it.clone());
-        let delays = current
-            .into_iter()
-            .flatten()
-            .filter_map(|((id, is_durable, _), sender)| {
-                let sender = sender.upgrade()?;
-                let delay = sender
-                    .try_lock_for(LOCK_WAIT)
-                    .and_then(|mut it| it.delay.take());
-                Some((id, is_durable, delay))
-            });
+        let delays =
+            current
+                .into_iter()
+                .flatten()
+                .filter_map(|((follower, is_durable, _), sender)| {
+                    let sender = sender.upgrade()?;
+                    let locked = sender.try_lock_for(LOCK_WAIT);
+                    let delays = locked.map(|mut it| it.delays.each_mut().map(|it| it.take(now)));
+                    let delays = delays.unwrap_or_default();
+                    Some(StreamDelay {
+                        follower,
+                        is_durable,
+                        in_sync: delays[IN_SYNC],
+                        joining: delays[JOINING],
+                    })
+                });
         delays.collect()
     }
 
@@ -123,7 +130,8 @@ pub struct Sender {
     lanes: [Lane; 2],
     /// Limits the parts of replicas that catch up.
     pace: Pace,
-    delay: Delay,
+    /// By [`Slot::lane`].
+    delays: [Delay; 2],
     /// Throttled partitions that wait for a permit.
     lines: Lines<Number>,
     /// Partitions whose offsets the follower does not know yet, or whose metadata this broker may lack.
@@ -166,7 +174,7 @@ impl Sender {
             confirmed: Vec::new(),
             lanes: Default::default(),
             pace: Pace::new(),
-            delay: Delay::default(),
+            delays: Default::default(),
             lines: Lines::new(throttles),
             moved: Vec::new(),
             offsets_at: None,
@@ -225,7 +233,9 @@ impl Sender {
         while let Some(number) = self.confirmed.pop() {
             if let Some(slot) = self.slots.get(&number) {
                 self.pace.confirmed(number, slot.done_bytes, now);
-                self.delay.confirmed(number, slot.done_bytes, now);
+                for delay in &mut self.delays {
+                    delay.confirmed(number, slot.done_bytes, now);
+                }
             }
             self.visit(number, Visit::Progress, &mut reading);
         }
@@ -236,7 +246,7 @@ impl Sender {
         }
         self.pace
             .start_timing(self.lanes[JOINING].unconfirmed_bytes, now);
-        self.delay.start_timing(now);
+        self.delays.iter_mut().for_each(|it| it.start_timing(now));
         debug_assert!(self.slots.len() > 100 || self.counts_are_right());
         Some(reading.round)
     }
@@ -368,7 +378,7 @@ impl Sender {
             self.lanes[slot.lane()].unconfirmed_bytes -= slot.unconfirmed_bytes();
             self.lines.leave(number);
             self.pace.ended(number);
-            self.delay.ended(number);
+            self.delays.iter_mut().for_each(|it| it.ended(number));
         }
     }
 

@@ -230,8 +230,10 @@ impl Sender {
                 sent_bytes: slot.sent_bytes,
                 part_bytes: read.len as u64,
             });
-        } else if read.len > 0 {
-            self.delay.sent(number, slot.sent_bytes);
+        }
+        // A follower confirms a backlog without a flush.
+        if read.len > 0 && (slot.lane() != JOINING || slot.sent_to >= log_end) {
+            self.delays[slot.lane()].sent(number, slot.sent_bytes);
         }
         if read.len > 0 && slot.sent_to < log_end {
             self.add_due(number);

@@ -284,7 +284,7 @@ impl Log {
         // all data below it.
         self.shared.mark_dirty(&segment);
         let before = self.shared.log_end.swap(log_end, Ordering::AcqRel);
-        if self.flush_on_ack() {
+        if self.flushes_each_append() {
             self.shared
                 .note_appended(&segment, end - grown, written, before..log_end);
         }
@@ -336,7 +336,7 @@ impl Log {
     }
 
     fn ask_for_flush(&self, log_end: Offset, now: TimestampMs) {
-        if self.flush_on_ack() {
+        if self.flushes_each_append() {
             self.shared.flush_urgently();
         } else if log_end - self.durable_end() >= self.config.flush_messages {
             self.shared.flush_in_background();

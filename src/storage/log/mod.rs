@@ -89,6 +89,7 @@ pub struct Log {
     producers: ProducerStateManager,
     /// Acknowledgements wait until records are durable.
     flush_on_ack: bool,
+    is_catching_up: bool,
     /// Another broker leads, and its log start offset decides what is deleted here.
     is_follower: bool,
     /// The partition has other replicas.
@@ -163,6 +164,7 @@ impl Log {
             epochs,
             producers,
             flush_on_ack: false,
+            is_catching_up: false,
             is_follower: false,
             is_replicated: false,
             doubts,
@@ -224,8 +226,8 @@ impl Log {
         self.request_flush_mark();
     }
 
-    /// Sets whether every append is flushed immediately because acknowledgements wait for it
-    /// (`flush = on-ack`, or `auto` with one replica). Enabling it also flushes records that
+    /// Sets whether every append is flushed immediately because acknowledgements wait for it.
+    /// Enabling it also flushes records that
     /// recovery found and that are not yet durable: no later append would trigger that flush.
     pub fn set_flush_on_ack(&mut self, on_ack: bool) {
         self.flush_on_ack = on_ack;
@@ -233,6 +235,12 @@ impl Log {
         if self.flush_on_ack() && self.durable_end() < self.log_end_offset() {
             self.shared.flush_urgently();
         }
+    }
+
+    /// Sets whether the next appends are a backlog whose flush nobody waits for. They then stay out of the group commit,
+    /// where they would delay producers.
+    pub fn set_catching_up(&mut self, is_catching_up: bool) {
+        self.is_catching_up = is_catching_up;
     }
 
     /// Sets whether this log follows another one. Retention then deletes only records below the log
@@ -247,6 +255,10 @@ impl Log {
     /// then calls the flush listener.
     pub fn flush_on_ack(&self) -> bool {
         self.wants_flush_on_ack() || self.shared.flush_mark.is_held()
+    }
+
+    fn flushes_each_append(&self) -> bool {
+        self.flush_on_ack() && !self.is_catching_up
     }
 
     fn wants_flush_on_ack(&self) -> bool {

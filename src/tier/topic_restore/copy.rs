@@ -24,7 +24,7 @@ use klamm_client::link::groups::CopiedOffset;
 use klamm_coordinator::positions::GroupPosition;
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::builder::filler;
-use klamm_replica::partition::{Acks, Awaited, MirrorOffsets, OffsetWatch, Partition};
+use klamm_replica::partition::{Acks, MirrorOffsets, OffsetWatch, Partition};
 use klamm_replica::waiters::Signal;
 
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -226,11 +226,13 @@ async fn offsets_of(partition: &Arc<Partition>) -> Result<MirrorOffsets, &'stati
 async fn await_replicas(partition: &Arc<Partition>, at: MirrorOffsets) -> Result<(), &'static str> {
     const BEHIND: &str = "too few replicas are in sync";
     let signal = Arc::new(Signal::default());
-    let awaited = Awaited::Acknowledged {
-        acks: Acks::All,
-        led_since: at.led_since,
-    };
-    let mut watch = OffsetWatch::new(partition.clone(), awaited, at.log_end, &signal);
+    let mut watch = OffsetWatch::new(
+        partition.clone(),
+        Acks::All,
+        at.led_since,
+        at.log_end,
+        &signal,
+    );
     let waiting = async {
         while !watch.is_reached()? {
             signal.raised().await;

@@ -66,10 +66,10 @@ keys! {
         /// indexes larger.
         "log.index.interval.bytes" = "4096" => index_interval_bytes: i32 { bytes, at_least(0), cluster_wide }
 
-        /// When records are written to disk. `on-ack`: before they are acknowledged and visible to
-        /// consumers. `background`: later, as in Kafka; acknowledged records are in the page cache
-        /// of the in-sync replicas. `auto`: `on-ack` while only one replica is in sync,
-        /// otherwise `background`.
+        /// What waits for the disk. `auto`: consumers and `acks=all` wait until every in-sync replica
+        /// has a record on disk; `acks=1` waits only while the leader is the only one in sync. `on-ack`:
+        /// `acks=1` always waits, too. `background`: nothing waits, as in Kafka, and a power failure
+        /// can lose acknowledged records.
         "log.flush.policy" = "auto" => flush_policy: Flush { one_of(Flush::WORDS), cluster_wide }
 
         /// Number of new records after which klamm flushes a log to disk.
@@ -164,7 +164,7 @@ keys! {
         /// commits, deletions and metadata changes continue. 0 uses the whole disk.
         "log.dir.min.free.bytes" = "67108864" => dir_min_free_bytes: i64 { bytes, at_least(0), cluster_wide }
 
-        /// Largest size of the journal in each data directory. With the flush policy `on-ack`, one write to
+        /// Largest size of the journal in each data directory. One write to
         /// the journal makes the new records of all partitions durable. klamm creates the file when
         /// a journal would save many flushes, and uses at most a sixteenth of the free disk space.
         /// It begins with 64 MiB, and grows if hundreds of partitions use it. 0 means no journal.

@@ -30,9 +30,10 @@ words! {
 words! {
     /// When records of a topic become durable: klamm's config `flush`.
     pub enum Flush {
-        /// The default: `on-ack` with one replica, `background` with more.
+        /// The default: a record is committed when every in-sync replica has it on disk. `acks=1` waits
+        /// for the disk only if no follower is in sync.
         Auto = "auto",
-        /// Records are acknowledged and visible to consumers only after they are on disk.
+        /// Like `Auto`, but `acks=1` always waits for the leader's disk.
         OnAck = "on-ack",
         /// As in Kafka: records are acknowledged in the page cache of the in-sync replicas, and
         /// written to disk later.
@@ -113,10 +114,10 @@ keys! {
         "file.delete.delay.ms" = "60000" => file_delete_delay_ms: i64
             { millis, at_least(0), synonyms(&[same("log.segment.delete.delay.ms")]) }
 
-        /// When records are written to disk. `on-ack`: before they are acknowledged and visible to
-        /// consumers. `background`: later, as in Kafka; acknowledged records are in the page cache
-        /// of the in-sync replicas. `auto`: `on-ack` while only one replica is in sync,
-        /// otherwise `background`.
+        /// What waits for the disk. `auto`: consumers and `acks=all` wait until every in-sync replica
+        /// has a record on disk; `acks=1` waits only while the leader is the only one in sync. `on-ack`:
+        /// `acks=1` always waits, too. `background`: nothing waits, as in Kafka, and a power failure
+        /// can lose acknowledged records.
         "flush" = "auto" => flush: Flush { one_of(Flush::WORDS), synonyms(&[same("log.flush.policy")]) }
 
         /// Number of new records after which klamm flushes a log to disk.

@@ -93,6 +93,7 @@ impl Task {
         let now = self.broker.clock.mono();
         loop {
             let mut fetcher = self.fetcher.lock();
+            self.fetcher.flushes.take(|id| fetcher.flushed(id));
             let position = |id: &_, epoch| self.position(id, epoch);
             for message in fetcher.next_messages(&self.options, now, position) {
                 message.write(&mut duplex.outbox);

@@ -17,7 +17,7 @@ use klamm_base::ids::LeaderEpoch;
 use klamm_base::time::{Mono, millis};
 use klamm_replica::disk_queues::DiskWork;
 use klamm_replica::fetcher::{
-    FetchOptions, FetcherKey, PartitionId, Performed, SharedFetcher, Unflushed, Work, perform,
+    FetchOptions, FetcherKey, PartitionId, Performed, SharedFetcher, Work, perform,
 };
 use klamm_replica::partition::FetchPosition;
 
@@ -29,7 +29,7 @@ const PART_BYTES: usize = 2 << 20;
 /// A leader sends records at once, so a shorter wait would only cost CPU time.
 const LEAST_WAIT: Duration = Duration::from_millis(10);
 
-/// Records that are being written or flushed.
+/// Records that are being written.
 type Writing = BoxFuture<'static, Vec<Performed>>;
 
 pub(super) struct Task {
@@ -109,6 +109,7 @@ impl Task {
             Some(performed) = self.writes.next() => self.performed(performed),
             input = input => return Some(input),
             () = self.fetcher.changed.raised() => {}
+            () = self.fetcher.flushes.signal.raised() => {}
             () = self.alarm.rings() => {}
         }
         None
@@ -129,7 +130,9 @@ impl Task {
 
     pub fn position(&self, id: &PartitionId, epoch: LeaderEpoch) -> Option<FetchPosition> {
         let topic = self.broker.replicas.topic_by_id(id.0)?;
-        topic.partition(id.1)?.fetch_position(epoch)
+        topic
+            .partition(id.1)?
+            .fetch_position(epoch, &self.fetcher.flushes)
     }
 
     /// How long a leader may be silent. It waits for records before it sends anything else.
@@ -166,13 +169,7 @@ impl Task {
             return self.write_aside(work);
         }
         let wall_ms = self.broker.record_time();
-        let (performed, unflushed) = perform(&self.broker.replicas, work, wall_ms);
-        if unflushed.is_empty() {
-            self.performed(performed);
-        } else {
-            let flushing = flush(performed, unflushed, self.stop.clone());
-            self.writes.push(flushing.boxed());
-        }
+        self.performed(perform(&self.broker.replicas, work, wall_ms));
     }
 
     /// Applies work on the pool for blocking work.
@@ -184,14 +181,9 @@ impl Task {
                 Some(replicas.topic_by_id(topic)?.partition(number)?.disk())
             });
             let queue = replicas.disk_queues.of(DiskWork::Replicate, disks);
-            let (broker, stop) = (self.broker.clone(), self.stop.clone());
+            let broker = self.broker.clone();
             let write = move || perform(&broker.replicas, part, broker.record_time());
-            let writing = queue.run(write);
-            let written = async move {
-                let (performed, unflushed) = writing.await;
-                flush(performed, unflushed, stop).await
-            };
-            self.writes.push(written.boxed());
+            self.writes.push(queue.run(write).boxed());
         }
     }
 
@@ -217,15 +209,4 @@ fn split(work: Vec<Work>) -> Vec<Vec<Work>> {
         parts.push(part);
     }
     parts
-}
-
-/// Waits until the records are durable, if the leader may only learn of them then.
-async fn flush(
-    performed: Vec<Performed>,
-    mut unflushed: Unflushed,
-    stop: CancellationToken,
-) -> Vec<Performed> {
-    let flushed = std::future::poll_fn(|cx| unflushed.poll_flushed(cx));
-    stop.run_until_cancelled(flushed).await;
-    performed
 }

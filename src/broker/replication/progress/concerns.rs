@@ -58,9 +58,16 @@ pub(super) fn of_followers(broker: &Broker, unreached: &[BrokerId], followers: &
     let slow = followers.all().filter(|(_, follower)| follower.is_slow);
     let slow = slow.map(|(id, follower)| {
         let ms = follower.delay.as_millis();
-        let concern = Concern {
-            problem: format!("Node {id} is a slow follower: it delays each write with acks=all to node {own} by {ms} ms, and producers may queue for much longer."),
-            advice: format!("Check the bandwidth from node {own} to node {id}, and the disk of node {id}. Stopping node {id} ends the delay, if `klamm cluster status --can-stop {id}` permits it."),
+        let check = format!("Check the bandwidth from node {own} to node {id}, and the disk of node {id}.");
+        let concern = match follower.is_left_out() {
+            true => Concern {
+                problem: format!("Node {id} is a slow follower: it needs {ms} ms to confirm a write of node {own}. It stays out of every ISR that is large enough without it."),
+                advice: format!("{check} The node joins again by itself when it is fast."),
+            },
+            false => Concern {
+                problem: format!("Node {id} is a slow follower: it delays each write with acks=all to node {own} by {ms} ms, and producers may queue for much longer."),
+                advice: format!("{check} Stopping node {id} ends the delay, if `klamm cluster status --can-stop {id}` permits it."),
+            },
         };
         (id.to_string(), concern)
     });

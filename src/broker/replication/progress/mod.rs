@@ -86,7 +86,15 @@ fn review(
         ..
     } = broker;
     let image = Arc::clone(&broker.metadata.image());
+    let mut followers = replication.progress.lock().followers.clone();
+    let mut delays = replication.senders.take_delays(broker.clock.mono());
+    delays.retain(|it| image.is_active(it.follower));
+    followers.review(&delays, limits);
+    replication
+        .isr_changes
+        .set_slow_followers(followers.left_out().collect());
     let surroundings = Surroundings {
+        followers: &followers,
         image: &image,
         is_cut_off: broker.is_cut_off(),
         unreached: &unreached,
@@ -98,7 +106,7 @@ fn review(
     let mut progress = Progress {
         unreached,
         declines_leads: watch.declines_leads(),
-        followers: replication.progress.lock().followers.clone(),
+        followers,
         ..Progress::default()
     };
     let mut suspects = Vec::new();
@@ -129,9 +137,6 @@ fn review(
         list.push((TopicPartition::new(topic.name.clone(), number), cause));
     }
     progress.stalled_count = led.len();
-    let mut delays = replication.senders.take_delays();
-    delays.retain(|(id, ..)| image.is_active(*id));
-    progress.followers.review(&delays, limits);
     concerns::of_partitions(broker, &led, &followed);
     let waiting = watch.without_successor(limits).filter_map(|(id, number)| {
         Some(TopicPartition::new(

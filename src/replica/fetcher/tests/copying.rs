@@ -1,7 +1,6 @@
 //! Followers that copy real logs on a simulated disk, over a stream from a real leader.
 
 use std::sync::Arc;
-use std::task::{Context, Waker};
 
 use bytes::Bytes;
 
@@ -287,11 +286,11 @@ fn in_sync_follower_keeps_committed_records_that_its_leader_lacks() {
     copy(&leader, &follower, &in_sync, || ());
     assert_eq!(end(), 2);
     let partition = follower.partition("t", 0).unwrap();
-    assert_eq!(partition.fetch_position(2), None);
+    assert_eq!(partition.fetch_position(2, &Default::default()), None);
     // Once it is out of sync, it still does not throw the records away.
     let out_of_sync = topic(1, LEADER, 3, |_| ());
     apply(&follower, &out_of_sync);
-    assert_eq!(partition.fetch_position(3), None);
+    assert_eq!(partition.fetch_position(3, &Default::default()), None);
     // An unclean election decides which log is right.
     let recovering = topic(1, LEADER, 4, |partition| partition.recovering = true);
     apply(&leader, &recovering);
@@ -327,15 +326,15 @@ fn part_for_another_epoch_or_position_changes_nothing() {
             end_offset: 0,
         };
         assert!(outdated(
-            partition
-                .truncate_as_follower(epoch, offset, end, NOW)
-                .map(|()| None)
+            partition.truncate_as_follower(epoch, offset, end, NOW)
         ));
-        assert!(outdated(
-            partition
-                .restart_as_follower_at(epoch, offset, 5, &[], NOW)
-                .map(|()| None)
-        ));
+        assert!(outdated(partition.restart_as_follower_at(
+            epoch,
+            offset,
+            5,
+            &[],
+            NOW
+        )));
     }
     let earlier = topic(1, LEADER, EPOCH - 1, |_| ());
     apply(&follower, &earlier);
@@ -434,18 +433,18 @@ fn follower_that_waits_for_its_disk_is_woken_after_a_change_of_the_metadata() {
             purged_to: None,
         }),
     };
-    let (_, mut unflushed) = perform(&follower, vec![work], NOW);
-    let mut cx = Context::from_waker(Waker::noop());
-    let partition = follower.partition("t", 0).unwrap();
+    perform(&follower, vec![work], NOW);
+    let (partition, flushes) = (follower.partition("t", 0).unwrap(), Default::default());
+    let position = || partition.fetch_position(EPOCH, &flushes).unwrap();
     for _ in 0..2 {
-        assert!(unflushed.poll_flushed(&mut cx).is_pending());
-        assert!(partition.fetch_position(EPOCH).unwrap().awaits_flush);
+        assert_eq!((position().offset, position().log_end), (0, 2));
         follower.apply(&now, false, config.clone(), true, NOW);
+        assert!(flushes.signal.take());
     }
-    assert!(unflushed.poll_flushed(&mut cx).is_pending());
+    assert!(position().awaits_flush() && !flushes.signal.take());
     follower.logs.flush_pending();
-    assert!(unflushed.poll_flushed(&mut cx).is_ready());
-    assert!(!partition.fetch_position(EPOCH).unwrap().awaits_flush);
+    assert!(flushes.signal.take());
+    assert_eq!(position().offset, 2);
 }
 
 #[test]
@@ -458,7 +457,10 @@ fn follower_that_may_lack_removed_tombstones_copies_the_log_again() {
     let all = with_log(&leader, 0, |log| bytes(log, 0));
     let partition = follower.partition("t", 0).unwrap();
     let copy_next = |purged_to| {
-        let offset = partition.fetch_position(EPOCH).unwrap().offset;
+        let offset = partition
+            .fetch_position(EPOCH, &Default::default())
+            .unwrap()
+            .offset;
         let batch = all.chunks(all.len() / 3).nth(offset as usize).unwrap();
         let fetched = FetchedRecords {
             records: Bytes::copy_from_slice(batch),

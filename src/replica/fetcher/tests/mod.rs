@@ -76,7 +76,7 @@ impl Bench {
             offset: 0,
             last_epoch: -1,
             log_start: 0,
-            awaits_flush: false,
+            log_end: 0,
             is_joining: false,
             read_to: None,
         });
@@ -162,8 +162,19 @@ impl Bench {
 
     /// Appends up to `offset` to a partition.
     fn append(&mut self, number: i32, offset: Offset) {
-        self.positions.get_mut(&id(number)).unwrap().offset = offset;
+        let position = self.positions.get_mut(&id(number)).unwrap();
+        (position.offset, position.log_end) = (offset, offset);
         self.done(number, Ok(()));
+    }
+
+    fn append_unflushed(&mut self, number: i32, log_end: Offset) {
+        self.positions.get_mut(&id(number)).unwrap().log_end = log_end;
+        self.done(number, Ok(()));
+    }
+
+    fn flush(&mut self, number: i32, offset: Offset) {
+        self.positions.get_mut(&id(number)).unwrap().offset = offset;
+        self.fetcher.flushed(id(number));
     }
 
     /// Milliseconds until the next deadline.
@@ -475,15 +486,43 @@ fn other_partitions_are_copied_while_records_are_written() {
 }
 
 #[test]
-fn position_is_named_only_after_it_is_durable() {
+fn partition_starts_only_after_its_flush() {
     let mut bench = Bench::new(2);
-    bench.positions.get_mut(&id(1)).unwrap().awaits_flush = true;
+    bench.append_unflushed(1, 5);
     bench.connect().unwrap();
     assert_eq!(bench.next(), [Start(0, 0)]);
-    bench.positions.get_mut(&id(1)).unwrap().awaits_flush = false;
-    assert_eq!(bench.pause_ms(), Some(10));
-    bench.now_ms = 10;
-    assert_eq!(bench.next(), [Start(1, 0)]);
+    assert_eq!(
+        bench.fetcher.hindered(bench.now())[0].obstacle,
+        Obstacle::SlowDisk
+    );
+    bench.flush(1, 5);
+    assert_eq!(bench.next(), [Start(1, 5)]);
+    assert!(bench.fetcher.hindered(bench.now()).is_empty());
+}
+
+#[test]
+fn follower_appends_while_it_flushes_and_confirms_each_durable_end() {
+    let mut bench = Bench::open(1);
+    for offset in 0..3 {
+        bench.receive(bench.number(0), offset, part(b"ten bytes.", 0));
+        assert_eq!(bench.work().len(), 1);
+        bench.append_unflushed(0, offset + 1);
+        assert_eq!(bench.next(), []);
+    }
+    for (durable_end, bytes) in [(2, 20), (3, 30)] {
+        bench.flush(0, durable_end);
+        let [
+            ToLeader::Confirm {
+                position,
+                done_bytes,
+                ..
+            },
+        ] = bench.messages()[..]
+        else {
+            panic!("no confirmation of {durable_end}");
+        };
+        assert_eq!((position.offset, done_bytes), (durable_end, bytes));
+    }
 }
 
 #[test]

@@ -202,6 +202,7 @@ fn leader_reports_a_longer_log_that_returns_after_its_crash() {
             fetch(&after.partition(0), 3, follower_end, 0).unwrap();
             let stall = std::time::Duration::from_secs(6);
             let surroundings = Surroundings {
+                followers: &Default::default(),
                 image: &Default::default(),
                 is_cut_off: false,
                 unreached: &[],

@@ -127,7 +127,7 @@ impl Link {
             let ends = |work: &mut Work| !self.hung.contains(&work.partition.1);
             let work: Vec<Work> = self.unfinished.extract_if(.., ends).collect();
             self.has_news = !work.is_empty();
-            fetcher.performed(perform(replicas, work, NOW).0, now);
+            fetcher.performed(perform(replicas, work, NOW), now);
         }
     }
 }
