@@ -16,7 +16,7 @@ use super::history::{Event, Loss};
 use super::machine::{Machine, data_dirs};
 use super::network::Network;
 use super::operations::Operations;
-use super::plan::{Operation, Plan, Workload};
+use super::plan::{Flush, Operation, Plan, Workload};
 use super::process::{Conditions, State};
 use super::timeouts::Timeout;
 use super::wire::View;
@@ -147,6 +147,10 @@ impl Cluster {
         }
         if self.plan.has_long_segments() {
             settings.extend(LONG_SEGMENTS.map(String::from));
+        }
+        // The topics of the coordinators must then wait for the disk only because the others do.
+        if self.plan.flush == Flush::OnAck {
+            settings.push("log.flush.policy=background".into());
         }
         if self.plan.has_slow_links {
             settings.extend(SMALL_WINDOWS.map(String::from));

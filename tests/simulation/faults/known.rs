@@ -124,7 +124,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
             LOST_RECORD,
             plan(
                 3,
-                OnAck,
+                Auto,
                 &[],
                 &[
                     &[plain],

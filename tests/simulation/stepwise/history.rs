@@ -4,8 +4,8 @@
 //! its producer may have got an acknowledgement. Committed records must be the same on all replicas
 //! forever, and every new leader must have them.
 //!
-//! The only exception: if all replicas that could lead have lost power, records that were not durable
-//! on each of them may be lost.
+//! The only exception: if all replicas that could lead are damaged, or have lost power with `flush=background`,
+//! records that were not durable on each of them may be lost.
 
 use std::collections::{BTreeMap, HashSet};
 

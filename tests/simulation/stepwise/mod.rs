@@ -147,5 +147,6 @@ deliberate_bugs! {
     finds_late_isr_response LateIsrResponse 182 &["not in sync after the last fault"],
     finds_unstored_epoch_counted_as_loss UnstoredEpochIsUnclean 1455 LACKS_COMMITTED,
     finds_sent_records_counted_as_confirmed SentCountsAsConfirmed 5 LACKS_COMMITTED,
+    finds_stale_log_that_wins StaleLogWins 19 LACKS_COMMITTED,
     finds_gap_in_stream GapInStream 7 LACKS_COMMITTED,
 }

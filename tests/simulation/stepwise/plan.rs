@@ -26,6 +26,8 @@ pub struct Plan {
     pub loses_power: bool,
     /// New metadata often overtakes responses to AlterPartition and the writes of followers.
     pub has_races: bool,
+    /// The only faults are crashes of replicas, many in a row, and hardly any records arrive.
+    pub is_storm: bool,
 }
 
 impl Plan {
@@ -34,7 +36,7 @@ impl Plan {
         let replicas = random.pick(&[1, 2, 3, 3, 3]).min(nodes);
         let min_insync_replicas = random.pick(&[1, 2, 2, 2]).min(replicas as i32);
         let flush = random.pick(&[Flush::Auto, Flush::Auto, Flush::Background, Flush::OnAck]);
-        Self {
+        let plan = Self {
             nodes,
             partitions: random.pick(&[1, 1, 2]),
             replicas,
@@ -54,6 +56,23 @@ impl Plan {
             ),
             loses_power: random.chance(2),
             has_races: seed / 100 % 4 == 1,
+            is_storm: seed % 20 == 19,
+        };
+        if !plan.is_storm {
+            return plan;
+        }
+        // With five nodes, the quorum still elects while only one replica runs.
+        Self {
+            nodes: 5,
+            partitions: 1,
+            replicas: 3,
+            has_elr: true,
+            topic: TopicConfig {
+                flush: Flush::Auto,
+                min_insync_replicas: MinIsr::Set(2),
+                ..plan.topic
+            },
+            ..plan
         }
     }
 }

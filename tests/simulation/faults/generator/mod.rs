@@ -78,7 +78,10 @@ fn generate(seed: u64, allowed: &[Fault]) -> Generator {
             random.pick(&[Flush::Auto, Flush::Auto, Flush::Background]),
         ),
         _ if random.chance(7) => (2, Flush::Auto),
-        _ => (3, random.pick(&[Flush::Auto, Flush::OnAck])),
+        _ => (
+            3,
+            random.pick(&[Flush::Auto, Flush::Auto, Flush::OnAck, Flush::Background]),
+        ),
     };
     let workloads = Workload::ALL.into_iter().filter(|_| random.chance(2));
     let mut workloads: Vec<Workload> = workloads.collect();
@@ -271,7 +274,7 @@ impl Generator {
             PowerTwo => self.add(all.take(2).map(Step::PowerOff)),
             PowerAll => {
                 self.add(all.clone().map(Step::PowerOff));
-                let is_durable = self.plan.flush == Flush::OnAck && self.plan.replicas == 3;
+                let is_durable = self.plan.flush != Flush::Background && self.plan.replicas == 3;
                 if is_alone && is_durable && self.random.chance(2) {
                     self.add(all.skip(1).map(Step::Start).chain([Step::Serve]));
                 }

@@ -46,11 +46,7 @@ impl Row {
     pub fn may_lose(self, span: Span, events: &[(Time, Event)]) -> bool {
         let acknowledged_before = |time: Time| span.until.is_some_and(|until| until < time);
         let both = self.replicas.min(2);
-        let is_flushed = match self.flush {
-            Flush::OnAck => true,
-            Flush::Auto => self.replicas == 1,
-            Flush::Background => false,
-        };
+        let is_flushed = self.flush != Flush::Background;
         let (mut is_settled, mut is_written_back) = (false, false);
         // The nodes that have lost the copy on their disk, and those that have lost any copy.
         let (mut disks, mut copies) = (BTreeSet::new(), BTreeSet::new());
@@ -88,7 +84,7 @@ impl Row {
                 true => self.replicas,
                 false => self.min_in_sync,
             };
-            // With `auto`, a record is on two nodes or on a disk.
+            // With `background`, a record may be only in the memory of its nodes.
             let is_cached = !is_flushed && !is_settled;
             if disks.len() >= promised || (is_cached && copies.len() >= both) {
                 return true;

@@ -17,7 +17,7 @@ use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
 use klamm_protocol::record::validate::validate;
 use klamm_replica::isr_changes::Requester;
-use klamm_replica::partition::{Acks, Awaited, OffsetWatch};
+use klamm_replica::partition::{Acks, OffsetWatch};
 use klamm_replica::waiters::Signal;
 
 /// `replica.lag.time.max.ms`
@@ -85,11 +85,12 @@ impl Broker {
         }
     }
 
-    /// Appends a record, if this broker leads the partition. Returns its offset.
+    /// Appends a record, if this broker leads the partition. Returns its offset. Only `acks=all` promises something.
     pub fn produce(
         &mut self,
         number: i32,
         value: u64,
+        acks: Acks,
         now: Moment,
         out: &mut Outbox,
     ) -> Option<Offset> {
@@ -109,19 +110,24 @@ impl Broker {
         let batch = validate(Some(&batch.build()), &self.plan.topic, 9, now.wall_ms);
         let batch = batch.expect("the batch is valid");
         let appended = partition
-            .append_records_to_leader(&batch, None, Acks::All, now.wall_ms)
+            .append_records_to_leader(&batch, None, acks, now.wall_ms)
             .ok()?;
         let offset = appended.first_offset;
+        if acks != Acks::All {
+            return Some(offset);
+        }
         let Some(commits_at) = appended.commits_at else {
             out.acknowledged.push((number, offset, value));
             return Some(offset);
         };
         let signal = Arc::new(Signal::default());
-        let awaited = Awaited::Acknowledged {
-            acks: Acks::All,
-            led_since: appended.led_since,
-        };
-        let watch = OffsetWatch::new(partition, awaited, commits_at, &signal);
+        let watch = OffsetWatch::new(
+            partition,
+            Acks::All,
+            appended.led_since,
+            commits_at,
+            &signal,
+        );
         // The handler looks once after it has registered.
         signal.raise();
         self.produces.push(WaitingProduce {

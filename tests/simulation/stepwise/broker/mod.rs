@@ -34,9 +34,7 @@ use klamm_base::time::Mono;
 use klamm_controller::testing::{heartbeat, registration};
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::replication::ToFollower;
-use klamm_replica::fetcher::{
-    FetchOptions, FetcherKey, Fetchers, Performed, Unflushed, Work, perform,
-};
+use klamm_replica::fetcher::{FetchOptions, FetcherKey, Fetchers, Work, perform};
 use klamm_replica::isr_changes::{IsrChange, IsrChanges};
 use klamm_replica::manager::ReplicaManager;
 use klamm_replica::partition::Partition;
@@ -110,7 +108,6 @@ pub struct Broker {
     /// Work that waits for its write, as large parts do on the pool for blocking work.
     writing: BTreeMap<FetcherKey, Vec<Work>>,
     pub is_pool_busy: bool,
-    flushing: BTreeMap<FetcherKey, (Vec<Performed>, Unflushed)>,
     /// This follower has opened streams to these leaders.
     connected: BTreeSet<BrokerId>,
     senders: Senders,
@@ -171,7 +168,6 @@ impl Broker {
             fetchers: Fetchers::default(),
             writing: BTreeMap::new(),
             is_pool_busy: false,
-            flushing: BTreeMap::new(),
             connected: BTreeSet::new(),
             senders: Senders::default(),
             served: BTreeMap::new(),
@@ -362,18 +358,7 @@ impl Broker {
                     break;
                 }
                 if let Some(work) = self.writing.remove(&key) {
-                    self.flushing
-                        .insert(key, perform(&self.replicas, work, now.wall_ms));
-                }
-                if let Some((_, unflushed)) = self.flushing.get_mut(&key) {
-                    let mut cx = Context::from_waker(Waker::noop());
-                    if unflushed.poll_flushed(&mut cx).is_pending() {
-                        break;
-                    }
-                    let (performed, _) = self
-                        .flushing
-                        .remove(&key)
-                        .expect("the partition was found above");
+                    let performed = perform(&self.replicas, work, now.wall_ms);
                     fetcher.lock().performed(performed, now.mono);
                     continue;
                 }

@@ -83,7 +83,9 @@ impl Broker {
     /// Tells a leader what is new, over a new stream if necessary.
     pub(super) fn confirm(&mut self, key: FetcherKey, now: Moment, out: &mut Outbox) {
         let options = self.fetch_options();
-        let mut fetcher = self.fetchers.get(key).expect("it exists").lock();
+        let shared = self.fetchers.get(key).expect("it exists");
+        let mut fetcher = shared.lock();
+        shared.flushes.take(|id| fetcher.flushed(id));
         let mut send = |request| out.requests.push((key.leader, Purpose::Stream, request));
         if !self.connected.contains(&key.leader) {
             if !self.may_copy() || !fetcher.may_connect(now.mono) {
@@ -92,7 +94,8 @@ impl Broker {
             self.connected.insert(key.leader);
             send(Request::Open(fetcher.open_stream(&options, key)));
         }
-        let position = |id: &(_, i32), epoch| self.partition(id.1)?.fetch_position(epoch);
+        let position =
+            |id: &(_, i32), epoch| self.partition(id.1)?.fetch_position(epoch, &shared.flushes);
         let messages = fetcher.next_messages(&options, now.mono, position);
         if !messages.is_empty() {
             send(Request::Confirm(messages));

@@ -2,16 +2,19 @@
 
 use bytes::Bytes;
 
-use super::{Cluster, ConnectionId, Event, MS, Node, PRODUCES_UNTIL, Time};
+use super::{Cluster, ConnectionId, Event, MS, Node, PRODUCES_FOR, Time};
 use crate::stepwise::broker::{Broker, Stage, TOPIC};
 use crate::stepwise::history::{Violation, describe, read};
 use klamm_base::ids::{BrokerId, Offset};
+use klamm_replica::partition::Acks;
 use klamm_storage::Log;
 
 impl Cluster {
     pub(super) fn produce(&mut self) -> Result<(), Violation> {
         self.create_topic();
-        if self.now > PRODUCES_UNTIL {
+        if self.now > self.faults_until() + PRODUCES_FOR
+            || (self.plan.is_storm && self.history.committed() > 0)
+        {
             return Ok(());
         }
         let (id, number) = (
@@ -32,7 +35,7 @@ impl Cluster {
             self.next_id += 1;
             let value = self.next_id;
             self.with_broker(id, |broker, now, out| {
-                broker.produce(number, value, now, out);
+                broker.produce(number, value, Acks::All, now, out);
             })?;
         }
         let pause = self.random.below(60 * MS);

@@ -5,6 +5,7 @@ mod clients;
 mod connections;
 mod metadata;
 mod processes;
+mod storm;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -29,9 +30,10 @@ type Time = u64;
 
 const MS: Time = 1_000;
 /// How long faults happen.
-const FAULTS_UNTIL: Time = 5_000 * MS;
+const FAULTS_FOR: Time = 5_000 * MS;
+const STORM_FOR: Time = 60_000 * MS;
 /// Clients write for a while after the last fault, so that the cluster recovers under load.
-const PRODUCES_UNTIL: Time = 6_000 * MS;
+const PRODUCES_FOR: Time = 1_000 * MS;
 /// Longest time until everything is in sync after the last fault.
 /// The slowest followers copy one record in each round trip, about eight in a second.
 const HEALED_WITHIN: Time = 30_000 * MS;
@@ -197,10 +199,10 @@ impl Cluster {
     pub fn run(&mut self) -> Result<Summary, Violation> {
         while let Some(((at, _), event)) = self.events.pop_first() {
             self.now = at;
-            if self.now >= FAULTS_UNTIL && !self.is_healing {
+            if self.now >= self.faults_until() && !self.is_healing {
                 self.heal();
             }
-            if self.now >= FAULTS_UNTIL + HEALED_WITHIN {
+            if self.now >= self.faults_until() + HEALED_WITHIN {
                 return Err(format!("not in sync after the last fault: {}", self.lag()));
             }
             self.handle(event)?;
@@ -216,6 +218,14 @@ impl Cluster {
             }
         }
         Err("the cluster stands still".into())
+    }
+
+    fn faults_until(&self) -> Time {
+        if self.plan.is_storm {
+            STORM_FOR
+        } else {
+            FAULTS_FOR
+        }
     }
 
     pub fn take_trace(&mut self) -> Vec<String> {
@@ -341,6 +351,7 @@ impl Cluster {
                 self.after(pause, Event::Ask);
             }
             Event::Start(id) => self.start(id)?,
+            Event::Fault if !self.is_healing && self.plan.is_storm => self.storm()?,
             Event::Fault if !self.is_healing => {
                 self.disturb()?;
                 let pause = self.random.below(400 * MS);

@@ -5,6 +5,7 @@ use uuid::Uuid;
 use super::{Cluster, ConnectionId, Event, MS};
 use crate::stepwise::broker::{Broker, Moment, Outbox, Stage};
 use crate::stepwise::history::Violation;
+use klamm_base::config::topic::Flush;
 use klamm_base::disk::simulated::Crash;
 use klamm_base::ids::BrokerId;
 use klamm_network::peer::Probe;
@@ -66,7 +67,10 @@ impl Cluster {
                 }
                 let ends = node.ends.clone();
                 let kept = |number: i32| ends[number as usize].1;
-                self.history.power_lost(id, &self.log.image, kept);
+                // Otherwise no power failure excuses the loss of a committed record.
+                if self.plan.topic.flush == Flush::Background {
+                    self.history.power_lost(id, &self.log.image, kept);
+                }
             }
         }
         let ended: Vec<ConnectionId> = self

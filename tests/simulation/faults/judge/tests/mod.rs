@@ -59,24 +59,31 @@ fn only_the_faults_in_the_table_excuse_a_loss() {
         (1, Background, power(1), true),
         (1, Background, vec![Settled, Harm(1, Unflushed)], false),
         (2, Auto, power(1), false),
-        (2, Auto, power(2), true),
+        (2, Auto, power(2), false),
         (2, Auto, vec![disk], true),
         (2, Auto, vec![Settled, disk], false),
         (3, Auto, vec![disk, disk, Harm(1, Unflushed)], false),
-        (3, Auto, power(3), true),
-        (3, Auto, [vec![Settled], power(3)].concat(), false),
-        (3, Auto, [vec![WrittenBack], power(3)].concat(), false),
-        (3, Auto, [power(2), vec![WrittenBack]].concat(), true),
-        (3, Auto, [vec![disk, WrittenBack], power(3)].concat(), false),
+        (3, Auto, power(3), false),
+        (3, Auto, [power(3), vec![disk]].concat(), false),
+        (3, Background, power(3), true),
+        (3, Background, [vec![Settled], power(3)].concat(), false),
+        (3, Background, [vec![WrittenBack], power(3)].concat(), false),
+        (3, Background, [power(2), vec![WrittenBack]].concat(), true),
         (
             3,
-            Auto,
+            Background,
+            [vec![disk, WrittenBack], power(3)].concat(),
+            false,
+        ),
+        (
+            3,
+            Background,
             [power(1), vec![WrittenBack, other_disk]].concat(),
             true,
         ),
         (
             3,
-            Auto,
+            Background,
             vec![WrittenBack, Harm(1, Since(at(5))), other_disk],
             true,
         ),
@@ -168,12 +175,12 @@ fn look_up(history: &mut History, register: Register, value: i64) {
 
 #[track_caller]
 fn assert_accepted(history: &History) {
-    assert_eq!(judge(&plan(3, Auto), history), [""; 0]);
+    assert_eq!(judge(&plan(3, Background), history), [""; 0]);
 }
 
 #[track_caller]
 fn assert_reported(history: &History, words: &str) {
-    let violations = judge(&plan(3, Auto), history);
+    let violations = judge(&plan(3, Background), history);
     let is_reported = violations.iter().any(|it| it.contains(words));
     assert!(is_reported, "{violations:?}");
 }
