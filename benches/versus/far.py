@@ -62,5 +62,5 @@ def kafka(port: int, work: Path, lib: Path) -> Cluster:
     return FarCluster(clusters.kafka(port, work, lib), work)
 
 
-def klamm(port: int, work: Path, binary: Path) -> Cluster:
-    return FarCluster(clusters.klamm(port, work, binary, join_port=port + OF_RELAY), work)
+def klamm(port: int, work: Path, binary: Path, settings: dict[str, str] | None = None) -> Cluster:
+    return FarCluster(clusters.klamm(port, work, binary, settings, port + OF_RELAY), work)

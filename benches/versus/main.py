@@ -26,6 +26,8 @@ HERE = Path(__file__).resolve().parent
 SERVERS = ("kafka", "klamm", "floor", "durable-floor", "redis", "rabbitmq")
 # Without and with --real-server.
 RESULTS = ("docs/performance/results.json", "docs/performance/real-server.json")
+# The promise of Kafka. `benches/durable` measures the default.
+FROM_MEMORY = {"log.flush.policy": "background"}
 Settings = dict[str, Any] | None
 Keep = Callable[[Row, Rounds], None]
 
@@ -120,14 +122,17 @@ def measure_all(
         "kafka": clusters.kafka(port + 20, work, lib),
         "klamm": clusters.klamm(port + 30, work, run.binary),
     }
-    three = wanted(both | {"floor": clusters.floor(port + 40, work, floor)})
+    three = {
+        "klamm": clusters.klamm(port + 30, work, run.binary, FROM_MEMORY),
+        "floor": clusters.floor(port + 40, work, floor),
+    }
     distant = {
         "kafka": far.kafka(port + 20, work, lib),
-        "klamm": far.klamm(port + 35, work, run.binary),
+        "klamm": far.klamm(port + 35, work, run.binary, FROM_MEMORY),
     }
     for table, servers in (
         (rows.SINGLE, alone() | wanted(others)),
-        (rows.CLUSTER, three),
+        (rows.CLUSTER, wanted(both | three)),
         (rows.FAR, wanted(distant)),
     ):
         measure_loads(run, [row for row in chosen if row in table], servers, keep)

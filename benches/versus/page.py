@@ -24,7 +24,7 @@ README = (
     ("perf-test-1024-12-memory", "records_per_second", "From memory: Kafka's producer, 1 KiB"),
     ("small", "requests_per_second", "From memory: one record per request"),
     ("synced-clients", "records_per_second", "From disk: 8 clients wait for each record"),
-    ("far-bulk", "mib_per_second", "Three nodes 20 ms apart: one partition, 50 MiB/s offered"),
+    ("far-bulk", "mib_per_second", "From memory: three nodes 20 ms apart, 50 MiB/s offered"),
     ("consumer-perf-test", "records_per_second", "Kafka's consumer, 1 KiB"),
     (
         "perf-test-1024-1",
@@ -37,7 +37,7 @@ REASONS = (
     "**Small.** An idle node needs {memory[klamm]} MiB, and answers {start[klamm]} ms after its start. Kafka needs {memory[kafka]} MiB and {start[kafka]} ms.",
     "**Short failovers.** A producer pauses for {killed[klamm]} ms when its leader is killed, and for {silent[klamm]} ms when that machine goes silent."
     " With Kafka, for {killed[kafka]} and {silent[kafka]} ms. To notice silence that soon, clients need [short timeouts](docs/performance.md#failures-of-a-node).",
-    "**Safe by default.** A single node flushes to disk before it acknowledges. Kafka does not.",
+    "**Safe by default.** A record is on the disks of its in-sync replicas before it is acknowledged. Kafka does not wait for any disk.",
     "**[Restore points](docs/backup.md)** bring back a deleted topic or a whole cluster, with transactions and group offsets.",
     "**[`klamm doctor`](docs/doctor.md)** says why a client fails or a group is stuck, and what helps.",
     "**[Work queues](docs/work-queues.md)** with retries, delays, dead letters and order by key.",

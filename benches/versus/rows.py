@@ -244,7 +244,6 @@ SINGLE = (
 
 THREE_REPLICAS = "--replication-factor 3 --config min.insync.replicas=2"
 REPLICATED = tuple(Column(name, name, THREE_REPLICAS) for name in ("kafka", "klamm", "floor"))
-# `flush=auto` would wait for the disk with one replica.
 IN_SYNC = Column("klamm", "klamm", f"{THREE_REPLICAS} --flush default")
 ON_ACK = Column("on-ack", "klamm", f"{THREE_REPLICAS} --flush on-ack")
 OF_CLUSTERS = (REPLICATED[0], IN_SYNC, REPLICATED[2], ONE_REPLICA)
