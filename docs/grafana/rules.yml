@@ -130,7 +130,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Flushes of {{ $labels.logDirectory }} of {{ $labels.instance }} take {{ $value | humanizeDuration }}"
-          description: The disk is slow, or other programs use it. With flush=on-ack, producers wait for it.
+          description: The disk is slow, or other programs use it. Producers wait for it.
 
       - alert: KlammOverloaded
         expr: kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent < 0.1
