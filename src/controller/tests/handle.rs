@@ -99,7 +99,7 @@ async fn first_start_creates_a_cluster_and_restart_keeps_it() {
         [
             ("eligible.leader.replicas.version", 1),
             ("group.version", 1),
-            ("klamm.version", 4),
+            ("klamm.version", 5),
             ("metadata.version", 33),
             ("share.version", 2),
             ("streams.version", 1),
