@@ -14,7 +14,7 @@ use super::cluster::{Client, topic_name};
 use super::log_dirs::{Dir, dirs_of};
 use super::reassignments::Reassignment;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{BrokerId, TopicPartition};
+use klamm_base::ids::{BrokerId, TopicId, TopicPartition};
 use klamm_base::tasks::join_all;
 use klamm_network::connection::ClientError;
 use klamm_protocol::balance::{
@@ -85,6 +85,32 @@ impl Client {
             self.balance(&request(some)).await?;
         }
         self.balance(&request(last)).await
+    }
+
+    /// Keeps the cluster from adding replicas to these topics when it grows.
+    pub async fn keep_replication_factors(&self, topics: &[TopicId]) -> Result<(), ClientError> {
+        for some in topics.chunks(MAX_MOVES) {
+            let request = BalanceRequest {
+                chosen_topics: some.to_vec(),
+                ..BalanceRequest::of(Action::Replicate)
+            };
+            self.balance(&request).await?;
+        }
+        Ok(())
+    }
+
+    /// The topics that get three replicas without a command; none if the cluster does not tell.
+    pub(crate) async fn growing_topics(&self) -> BTreeSet<TopicId> {
+        let request = BalanceRequest {
+            lists_growing: true,
+            ..BalanceRequest::of(Action::Describe)
+        };
+        let state = timeout(TIMEOUT, self.try_balance(&request)).await;
+        state
+            .into_iter()
+            .flatten()
+            .flat_map(|it| it.growing_topics)
+            .collect()
     }
 
     /// The drained nodes; none if the cluster does not tell.

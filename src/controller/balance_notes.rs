@@ -1,10 +1,16 @@
 //! The records with which other decisions keep the state of balancing up to date. Pure.
 
+use std::collections::BTreeSet;
+
+use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::config::throttled_replicas::ThrottledReplicas;
 use klamm_base::ids::{BrokerId, TopicId};
-use klamm_base::metadata::balance::{BalanceRecord, BalanceState, PlannedMove};
+use klamm_base::metadata::balance::{
+    BalanceRecord, BalanceState, MoveCause, PlannedMove, ReplicaGoal,
+};
+use klamm_base::metadata::features::KLAMM_VERSION_0_7;
 use klamm_base::metadata::{
-    BrokerRegistration, ConfigResource, MetadataImage, MetadataRecord, ResourceType,
+    BrokerRegistration, ConfigResource, MetadataImage, MetadataRecord, ResourceType, TopicImage,
 };
 
 const THROTTLED_REPLICAS: [&str; 2] = [
@@ -73,6 +79,56 @@ pub fn note_assignment(
     unplanned
         .into_iter()
         .chain(needs_mark.then_some(MetadataRecord::Balance(mark)))
+}
+
+/// The record that lets a topic with this many replicas grow with the cluster. `None` if the topic has reached
+/// the goal, and below level 5.
+pub fn note_goal(
+    draft: &MetadataImage,
+    topic_id: TopicId,
+    replicas: usize,
+    goal: ReplicaGoal,
+) -> Option<MetadataRecord> {
+    let most = match goal {
+        ReplicaGoal::Default => SAFE_REPLICAS,
+        ReplicaGoal::Count(count) => count as usize,
+    };
+    let is_needed = replicas < most && draft.klamm_version() >= KLAMM_VERSION_0_7;
+    is_needed.then(|| goal_record(topic_id, Some(goal)))
+}
+
+/// Whether an operator who reassigns a partition to `target` chooses a replication factor. `None` cancels the
+/// reassignment, which is a choice if the cluster was adding replicas.
+pub fn changes_factor(
+    draft: &MetadataImage,
+    topic: &TopicImage,
+    index: i32,
+    target: Option<&[BrokerId]>,
+) -> bool {
+    match target {
+        Some(target) => {
+            (topic.partition(index)).is_some_and(|it| it.target_replicas() != target.len())
+        }
+        None => {
+            let planned = draft.balance().moves().get(&(topic.id, index));
+            planned.is_some_and(|it| it.cause == MoveCause::Growth)
+        }
+    }
+}
+
+/// The records that end the growth of topics whose replication factor an operator chooses. They must precede
+/// the changes of the partitions, or a new controller could undo these.
+pub fn note_chosen_factors(
+    draft: &MetadataImage,
+    topics: BTreeSet<TopicId>,
+) -> Vec<MetadataRecord> {
+    let has_goal = |id: &TopicId| draft.balance().replica_goal(*id).is_some();
+    let growing = topics.into_iter().filter(has_goal);
+    growing.map(|id| goal_record(id, None)).collect()
+}
+
+pub fn goal_record(topic_id: TopicId, goal: Option<ReplicaGoal>) -> MetadataRecord {
+    MetadataRecord::Balance(BalanceRecord::ReplicaGoal { topic_id, goal })
 }
 
 /// The record that plans a move, or with `None` removes it.

@@ -103,7 +103,7 @@ pub struct Controller {
     /// Stopped nodes that must also leave the metadata quorum.
     departed: Vec<BrokerId>,
     voter_news: VoterNews,
-    /// When to raise `klamm.version`, or to add replicas to the topics of coordinators.
+    /// When to raise `klamm.version`.
     next_raise: Option<Mono>,
     /// When to look at the planned moves.
     next_moves: Option<Mono>,
@@ -218,17 +218,6 @@ impl Controller {
                 }
                 self.look_for_raise(draft, now);
             }
-            // A node asks for it as soon as it has joined, so it may not know of all others yet.
-            MetadataRecord::Partition { topic_id, .. }
-                if draft
-                    .topic_by_id(*topic_id)
-                    .is_some_and(|it| it.is_audit_log()) =>
-            {
-                self.look_for_raise(draft, now);
-            }
-            MetadataRecord::PartitionChange(change) if change.adding.is_some() => {
-                self.look_for_raise(draft, now);
-            }
             MetadataRecord::PartitionChange(change) if change.directories.is_some() => {
                 let topic = draft.topic_by_id(change.topic_id);
                 let partition = topic.and_then(|topic| topic.partition(change.partition));
@@ -250,7 +239,6 @@ impl Controller {
                 self.watch_moves(draft, now);
                 // Numbers of replicas depend on how many nodes stay.
                 self.load_settings(draft);
-                self.look_for_raise(draft, now);
             }
             MetadataRecord::Balance(_) => self.watch_moves(draft, now),
             MetadataRecord::BucketClaim(_) => self.load_settings(draft),
@@ -294,7 +282,7 @@ impl Controller {
 
     /// Fences one broker whose session has expired. Only one, because the next decision must see
     /// its effects. If no session has expired, runs the leader elections that are
-    /// due, advances the planned moves, or adds replicas to a topic of coordinators.
+    /// due, advances the planned moves, or raises `klamm.version`.
     pub fn on_time(&mut self, draft: &MetadataImage, now: Mono) -> Decision<()> {
         let mut records = Vec::new();
         if self.restarts.expire(now) {
@@ -324,16 +312,12 @@ impl Controller {
             };
         } else if self.next_moves.take_if(|at| *at <= now).is_some() {
             records = self.advance_moves(draft, now);
-        } else if self.next_raise.take_if(|at| *at <= now).is_some() {
-            records = match higher_level(draft) {
-                Some(level) => vec![level_record(level)],
-                None => {
-                    self.because(
-                        "the cluster now has enough nodes for more replicas of its internal topics",
-                    );
-                    self.raise_coordinator_topics(draft)
-                }
-            };
+        } else if self.next_raise.take_if(|at| *at <= now).is_some()
+            && let Some(level) = higher_level(draft)
+        {
+            records.push(level_record(level));
+            records.extend(self.convert_to_level(draft, level));
+            return Decision::atomic(records, ());
         }
         Decision::divisible(records, ())
     }
@@ -361,11 +345,9 @@ impl Controller {
         }
     }
 
-    /// Called after changes that may allow a higher `klamm.version`, or more replicas for the topics of
-    /// coordinators.
+    /// Called after changes that may allow a higher `klamm.version`.
     fn look_for_raise(&mut self, draft: &MetadataImage, now: Mono) {
-        let can_raise = higher_level(draft).is_some() || self.can_raise_coordinator_topics(draft);
-        self.next_raise = can_raise.then_some(now);
+        self.next_raise = higher_level(draft).map(|_| now);
     }
 
     fn load_settings(&mut self, image: &MetadataImage) {

@@ -17,6 +17,7 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::own_topics;
 use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
 use klamm_broker::Broker;
+use klamm_controller::balance::Growth;
 
 /// Longest time to ask for the members.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,8 +39,7 @@ pub struct Standing {
 /// Why the loss of a node may stop partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Weakness {
-    /// This many topics have too few replicas. The cluster raises its own topics itself, so they do
-    /// not count.
+    /// This many topics have too few replicas. Those that grow with the cluster do not count.
     FewReplicas(usize),
     /// Too few nodes hold partitions.
     FewBrokers,
@@ -48,15 +48,17 @@ enum Weakness {
 }
 
 impl Weakness {
-    fn of(image: &MetadataImage, registry_topic: &str) -> Option<Self> {
+    fn of(image: &MetadataImage, growth: &Growth<'_>, registry_topic: &str) -> Option<Self> {
         let (mut few, mut is_unsettled) = (0, false);
         for topic in image.topics().iter() {
             let mut partitions = topic.partitions.iter();
             is_unsettled |= partitions.any(|it| it.isr.len() < SAFE_REPLICAS);
-            let is_own = own_topics::is_own(&topic.name, registry_topic);
+            let needs_command =
+                !own_topics::is_own(&topic.name, registry_topic) && !growth.makes_safe(topic);
             let mut partitions = topic.partitions.iter();
-            few +=
-                usize::from(!is_own && partitions.any(|it| it.settled_replicas() < SAFE_REPLICAS));
+            few += usize::from(
+                needs_command && partitions.any(|it| it.settled_replicas() < SAFE_REPLICAS),
+            );
         }
         let brokers = image.brokers().values().filter(|it| it.holds_partitions());
         let has_few_brokers = brokers.count() < SAFE_REPLICAS.min(image.brokers().len());
@@ -95,10 +97,11 @@ impl Standing {
         let asking = broker.controller.describe_quorum(request);
         let response = timeout(TIMEOUT, asking).await.ok()?.ok()?;
         let partition = response.topics.first()?.partitions.first()?;
-        let image = broker.controller.image();
+        let (image, config) = (broker.controller.image(), broker.config());
+        let growth = Growth::new(&image, &broker.effective.settings(), &config);
         Some(Self {
             nodes: image.brokers().len(),
-            weakness: Weakness::of(&image, &broker.config().http.registry_topic),
+            weakness: Weakness::of(&image, &growth, &config.http.registry_topic),
             voters: partition.current_voters.len(),
         })
     }
@@ -132,7 +135,7 @@ impl fmt::Display for Standing {
             ),
             (Some(nodes), Some(Weakness::FewReplicas(_))) => write!(
                 f,
-                "add {nodes}, and then replicas for the existing topics with {raise}"
+                "add {nodes}, and then replicas for the topics with a chosen replication factor: {raise}"
             ),
             (Some(nodes), _) => write!(f, "add {nodes}, and the cluster survives the loss of one"),
             (None, Some(Weakness::FewReplicas(count))) => write!(

@@ -36,6 +36,8 @@ pub enum Action {
     Remove = 10,
     /// Like `Reassign`, for another number of replicas. Skips partitions that have changed since the plan.
     Replicate = 11,
+    /// Queues `moves` that add the replicas for which the cluster now has enough nodes. Only nodes may send it.
+    Grow = 12,
 }
 
 impl Action {
@@ -43,7 +45,7 @@ impl Action {
         use Action::*;
         let all = [
             Describe, Rebalance, Reassign, Share, Cancel, Drain, Resume, Leave, Stay, Retire,
-            Remove, Replicate,
+            Remove, Replicate, Grow,
         ];
         all.into_iter().find(|action| *action as i8 == code)
     }
@@ -70,6 +72,10 @@ fields! {
         moves: Vec<RequestedMove>,
         /// For `Describe`: the response lists the moves that wait.
         [tag 0] lists_waiting: bool,
+        /// For `Replicate`: these topics keep their replication factor from now on, even if they need no move.
+        [tag 1] chosen_topics: Vec<Uuid>,
+        /// For `Describe`: the response lists the topics that grow with the cluster.
+        [tag 2] lists_growing: bool,
     }
 
     WaitingMove {
@@ -115,6 +121,10 @@ fields! {
         [tag 1] waiting: Vec<WaitingMove>,
         /// The topic of the schema registry, if the cluster chooses its number of replicas.
         [tag 2] registry_topic: StrBytes,
+        /// Those of `moves_left` that add replicas because the cluster has grown.
+        [tag 3] moves_growing: i32,
+        /// The topics with fewer than three replicas that get three when the cluster has the nodes and the space.
+        [tag 4] growing_topics: Vec<Uuid>,
     }
 }
 

@@ -132,6 +132,8 @@ fields! {
         [tag 1] accepts_missing: bool,
         /// The plan relies on what the metadata keeps of a deleted topic.
         [tag 2] is_of_deleted: bool,
+        /// The code of the `ReplicaGoal` to which the topic grows with the cluster.
+        [tag 3] replica_goal: i16,
     }
 
     BeginRestoreResponse {

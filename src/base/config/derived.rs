@@ -16,7 +16,7 @@ impl Settings {
     /// configured with fewer, or one with more. Call it after [`Settings::agree`].
     pub fn with_replication_factor(mut self, brokers: usize, staying: usize) -> Settings {
         let mut factor = self.replication_factor();
-        if brokers >= SAFE_REPLICAS && !self.is_set_by_all(REPLICATION_FACTOR) {
+        if brokers >= SAFE_REPLICAS && !self.has_chosen_replication_factor() {
             factor = factor.max(SAFE_REPLICAS.min(staying));
         }
         let (value, source) = (factor.to_string(), Source::Default);
@@ -27,6 +27,20 @@ impl Settings {
         }
         self.derived.insert(REPLICATION_FACTOR, value);
         self
+    }
+
+    /// Whether `default.replication.factor` is the operator's choice, and does not depend on the number of nodes.
+    pub fn has_chosen_replication_factor(&self) -> bool {
+        self.is_set_by_all(REPLICATION_FACTOR)
+    }
+
+    /// The number of replicas to which an existing topic grows if nobody has chosen its factor. A default above
+    /// [`SAFE_REPLICAS`] applies only to new topics.
+    pub fn grown_replication_factor(&self) -> usize {
+        match self.has_chosen_replication_factor() {
+            true => self.replication_factor().min(SAFE_REPLICAS),
+            false => SAFE_REPLICAS,
+        }
     }
 
     /// These settings with the cluster's `min.insync.replicas`, which is derived unless a user has

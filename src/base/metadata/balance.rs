@@ -1,5 +1,5 @@
-//! The state of balancing: drained and leaving nodes, new nodes that wait for their share, and the moves
-//! that the controller has yet to make (decision 0033).
+//! The state of balancing: drained and leaving nodes, new nodes that wait for their share, the moves
+//! that the controller has yet to make (decision 0033), and the topics that grow with the cluster (decision 0006).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -41,12 +41,51 @@ pub enum MoveCause {
     Remove = 3,
     /// `klamm topic replicate`.
     Replicate = 4,
+    /// The cluster has enough nodes for more replicas. Needs level 5 of `klamm.version`.
+    Growth = 5,
 }
 
 impl MoveCause {
     /// Whether the move only makes the cluster more even, and can wait until all its nodes are healthy.
     pub fn is_balancing(self) -> bool {
         matches!(self, Self::NewNode | Self::Rebalance)
+    }
+}
+
+/// The replication factor that a topic gets when the cluster has enough nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaGoal {
+    /// Nobody has chosen a factor.
+    Default,
+    /// The factor that the topic had before it was restored on fewer nodes.
+    Count(i16),
+}
+
+impl ReplicaGoal {
+    /// The goal of a topic of release 0.6 or earlier, which did not record whether its factor was chosen. One
+    /// replica was the default of a small cluster, so it does not count as a choice.
+    pub fn assumed(replicas: usize) -> Self {
+        match replicas {
+            1 => Self::Default,
+            _ => Self::Count(replicas as i16),
+        }
+    }
+
+    /// The number in records and messages. As in CreateTopics, −1 is the default. 0 is no goal.
+    pub fn code(goal: Option<Self>) -> i16 {
+        match goal {
+            None => 0,
+            Some(Self::Default) => -1,
+            Some(Self::Count(count)) => count,
+        }
+    }
+
+    pub fn from_code(code: i16) -> Option<Self> {
+        match code {
+            0 => None,
+            ..0 => Some(Self::Default),
+            count => Some(Self::Count(count)),
+        }
     }
 }
 
@@ -90,6 +129,11 @@ pub enum BalanceRecord {
         topic_id: TopicId,
         partition: i32,
     },
+    /// `None`: somebody has chosen the replication factor. Needs level 5 of `klamm.version`.
+    ReplicaGoal {
+        topic_id: TopicId,
+        goal: Option<ReplicaGoal>,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -97,6 +141,7 @@ pub struct BalanceImage {
     state: Arc<BalanceState>,
     moves: SortedMap<(TopicId, i32), Arc<PlannedMove>>,
     by_hand: SortedMap<TopicId, Arc<BTreeSet<i32>>>,
+    replica_goals: SortedMap<TopicId, ReplicaGoal>,
 }
 
 impl BalanceImage {
@@ -122,6 +167,11 @@ impl BalanceImage {
         marked.is_some_and(|all| all.contains(&partition) || all.contains(&ALL_PARTITIONS))
     }
 
+    /// `None` if the topic keeps its replication factor.
+    pub fn replica_goal(&self, topic_id: TopicId) -> Option<ReplicaGoal> {
+        self.replica_goals.get(&topic_id).copied()
+    }
+
     pub(super) fn replay(&mut self, record: &BalanceRecord) {
         match record {
             BalanceRecord::State(state) => self.set_state(state.clone()),
@@ -144,6 +194,12 @@ impl BalanceImage {
                 Arc::make_mut(&mut marked).insert(*partition);
                 self.by_hand.insert(*topic_id, marked);
             }
+            BalanceRecord::ReplicaGoal { topic_id, goal } => {
+                match goal {
+                    Some(goal) => self.replica_goals.insert(*topic_id, *goal),
+                    None => self.replica_goals.remove(topic_id),
+                };
+            }
         }
     }
 
@@ -159,6 +215,7 @@ impl BalanceImage {
 
     pub(super) fn forget_topic(&mut self, topic_id: TopicId) {
         self.by_hand.remove(&topic_id);
+        self.replica_goals.remove(&topic_id);
     }
 
     fn set_state(&mut self, state: Arc<BalanceState>) {
@@ -185,6 +242,11 @@ impl BalanceImage {
             };
             marked.iter().map(record)
         });
-        state.into_iter().chain(moves).chain(by_hand)
+        let goals = self.replica_goals.iter();
+        let goals = goals.map(|(&topic_id, &goal)| BalanceRecord::ReplicaGoal {
+            topic_id,
+            goal: Some(goal),
+        });
+        state.into_iter().chain(moves).chain(by_hand).chain(goals)
     }
 }

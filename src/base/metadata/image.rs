@@ -10,11 +10,11 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::access::AccessImage;
-use super::balance::BalanceImage;
+use super::balance::{BalanceImage, ReplicaGoal};
 use super::broker::BrokerRegistration;
 use super::configs::{ConfigMap, ConfigResource, ConfigsImage, ResourceType};
 use super::defaults::{NodeDefaults, PublishedDefaults};
-use super::features::KLAMM_VERSION;
+use super::features::{KLAMM_VERSION, KLAMM_VERSION_0_7};
 use super::links::{LinksImage, MirrorTopic};
 use super::restores::TopicRestore;
 use super::schema_ids::SchemaIds;
@@ -188,6 +188,14 @@ impl MetadataImage {
     pub fn staying_brokers(&self) -> impl Iterator<Item = &Arc<BrokerRegistration>> + Clone {
         let brokers = self.brokers.values();
         brokers.filter(|it| it.holds_partitions() && !self.balance.is_leaving(it.id))
+    }
+
+    /// The goal of a restored copy of this topic, which may begin with fewer replicas. `None` below level 5,
+    /// where it is unknown whether the replication factor was chosen.
+    pub fn goal_of_copy(&self, topic: &TopicImage) -> Option<ReplicaGoal> {
+        let present = || ReplicaGoal::Count(topic.replication_factor() as i16);
+        let goal = || self.balance.replica_goal(topic.id).unwrap_or_else(present);
+        (self.klamm_version() >= KLAMM_VERSION_0_7).then(goal)
     }
 
     /// Whether a broker must get no new replicas (`cordoned.log.dirs`, KIP-1066).

@@ -105,6 +105,11 @@ impl PartitionRegistration {
         self.replicas.len() - self.adding().len()
     }
 
+    /// The number of replicas after the current reassignment.
+    pub fn target_replicas(&self) -> usize {
+        self.replicas.len() - self.removing().len()
+    }
+
     /// Replicas that the current reassignment removes (KIP-455).
     pub fn removing(&self) -> &[BrokerId] {
         self.rare.as_ref().map_or(&[], |r| &r.removing)

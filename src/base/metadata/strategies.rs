@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::access::*;
-use super::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove};
+use super::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove, ReplicaGoal};
 use super::deleted_topics::{DeletedPartition, DeletedTopic};
 use super::links::{Link, Login, MirrorState, MirrorTopic, Patterns};
 use super::restores::TopicRestore;
@@ -265,7 +265,7 @@ fn any_access_record() -> impl Strategy<Value = MetadataRecord> {
 fn any_balance_record() -> impl Strategy<Value = BalanceRecord> {
     let topic_id = Uuid::from_u128(1000);
     let ids = || proptest::collection::vec(0..5, 0..3);
-    (0..3, ids(), ids(), any::<Option<i64>>()).prop_map(move |(variant, a, b, number)| {
+    (0..4, ids(), ids(), any::<Option<i64>>()).prop_map(move |(variant, a, b, number)| {
         let partition = a.len() as i32;
         match variant {
             0 => BalanceRecord::State(Arc::new(BalanceState {
@@ -281,16 +281,17 @@ fn any_balance_record() -> impl Strategy<Value = BalanceRecord> {
                 partition,
                 planned: number.map(|bytes| {
                     Arc::new(PlannedMove {
-                        cause: [
-                            MoveCause::Rebalance,
-                            MoveCause::Remove,
-                            MoveCause::Replicate,
-                        ][b.len()],
+                        cause: [MoveCause::Growth, MoveCause::Remove, MoveCause::Replicate]
+                            [b.len()],
                         before: a.into(),
                         replicas: b.into(),
                         bytes,
                     })
                 }),
+            },
+            2 => BalanceRecord::ReplicaGoal {
+                topic_id,
+                goal: ReplicaGoal::from_code(partition as i16 - 1),
             },
             _ => BalanceRecord::AssignedByHand {
                 topic_id,
@@ -568,6 +569,7 @@ fn any_deleted_topic() -> impl Strategy<Value = Arc<DeletedTopic>> {
                 name,
                 deleted_ms,
                 replicas,
+                replica_goal: ReplicaGoal::from_code(replicas % 4),
                 partitions,
             })
         },

@@ -25,6 +25,12 @@ impl TopicImage {
         self.partitions.get(usize::try_from(partition).ok()?)
     }
 
+    /// The most replicas of a partition, without those that are being added.
+    pub fn replication_factor(&self) -> usize {
+        let replicas = self.partitions.iter().map(|it| it.settled_replicas());
+        replicas.max().unwrap_or(1)
+    }
+
     /// All partitions with their numbers, in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (i32, &Arc<PartitionRegistration>)> {
         self.partitions

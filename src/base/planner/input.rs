@@ -8,6 +8,9 @@ use crate::metadata::Replicas;
 
 /// Moves leave one part in this many of each disk free.
 const RESERVED_PART: i64 = 10;
+/// Required moves may always take one part in this many of the free space. Otherwise a large disk that is
+/// nearly full would refuse even an empty replica.
+const SMALL_PART: i64 = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
@@ -53,9 +56,39 @@ pub enum Goal<'a> {
     Leaders,
 }
 
+/// The bytes that a node may get.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Room {
+    /// For moves that only balance.
+    pub optional: u64,
+    pub required: u64,
+    /// The number of log directories that share these bytes.
+    pub directories: usize,
+}
+
+impl Room {
+    /// `spaces` are the total and the free bytes of each directory.
+    pub fn of(spaces: Vec<(i64, i64)>) -> Self {
+        let small = room_of(spaces.iter().map(|(_, free)| (0, free / SMALL_PART)));
+        let directories = spaces.len();
+        let optional = room_of(spaces);
+        Self {
+            directories,
+            optional,
+            required: optional.max(small),
+        }
+    }
+
+    /// Subtracts bytes that the node has yet to copy.
+    pub fn reserve(&mut self, bytes: i64) {
+        self.optional = self.optional.saturating_sub(bytes.max(0) as u64);
+        self.required = self.required.saturating_sub(bytes.max(0) as u64);
+    }
+}
+
 /// The room of a node whose log directories have these total and free bytes. The node chooses the
 /// directory of a replica, so the fullest one counts for all.
-pub fn room_of(directories: impl IntoIterator<Item = (i64, i64)>) -> u64 {
+pub(super) fn room_of(directories: impl IntoIterator<Item = (i64, i64)>) -> u64 {
     let room = |(total, free): (i64, i64)| (free - total / RESERVED_PART).max(0) as u64;
     let rooms: Vec<u64> = directories.into_iter().map(room).collect();
     let least = rooms.iter().min().copied().unwrap_or(0);

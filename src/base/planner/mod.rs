@@ -25,7 +25,7 @@ mod ring;
 #[cfg(test)]
 mod tests;
 
-pub use input::{Goal, Node, Partition, room_of};
+pub use input::{Goal, Node, Partition, Room};
 
 use self::layout::Layout;
 use crate::metadata::Replicas;

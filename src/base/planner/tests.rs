@@ -329,8 +329,8 @@ fn nodes_get_no_more_than_their_room() {
     cluster.nodes[2].room = 4 * GIB + 1;
     cluster.run(Goal::Even);
     assert_eq!(cluster.replicas(), [13, 13, 4]);
-    assert_eq!(room_of([(1000, 300), (1000, 900)]), 400);
-    assert_eq!((room_of([(1000, 99)]), room_of([])), (0, 0));
+    assert_eq!(input::room_of([(1000, 300), (1000, 900)]), 400);
+    assert_eq!((input::room_of([(1000, 99)]), input::room_of([])), (0, 0));
 }
 
 #[test]

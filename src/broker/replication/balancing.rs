@@ -1,11 +1,14 @@
-//! Gives new nodes their share of the partitions, once the cluster has been steady for
-//! `auto.balance.delay.ms`. Only the node of the active controller acts. It plans outside the
-//! controller's thread, where a long plan would delay heartbeats.
+//! Plans the moves that follow when a cluster grows. Topics get their missing replicas at once. New nodes get their
+//! share of the partitions when the cluster has been steady for `auto.balance.delay.ms`.
+//!
+//! Only the node of the active controller acts. It plans outside the controller's thread, where a long plan would
+//! delay heartbeats.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use futures_util::{StreamExt, stream};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use tokio::time::{sleep, timeout};
@@ -15,14 +18,17 @@ use tracing::{info, warn};
 use crate::Broker;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::metadata::MetadataImage;
-use klamm_base::planner::room_of;
+use klamm_base::planner::Room;
 use klamm_base::tasks::blocking;
 use klamm_base::time::millis;
-use klamm_controller::balance::share_requests;
+use klamm_controller::balance::{Growth, share_requests};
+use klamm_protocol::balance::BalanceRequest;
 use klamm_protocol::peer::Purpose;
 
 /// Pause while other moves are under way.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// Least pause between two searches for missing replicas. Each one visits all topics.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(20);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// Longest wait for the sizes of a node.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,7 +48,7 @@ struct Steady {
 /// The sizes of a node's replicas, and its room for more.
 struct Usage {
     sizes: Vec<(TopicPartition, u64)>,
-    room: u64,
+    room: Room,
 }
 
 pub async fn run(broker: Arc<Broker>, stop: CancellationToken) {
@@ -63,7 +69,44 @@ pub async fn run(broker: Arc<Broker>, stop: CancellationToken) {
             }
         }
     };
-    stop.run_until_cancelled(balancing).await;
+    stop.run_until_cancelled(join(balancing, keep_growing(broker)))
+        .await;
+}
+
+async fn keep_growing(broker: &Arc<Broker>) {
+    let (mut searched, mut pause) = (None, SEARCH_INTERVAL);
+    loop {
+        let is_new = |image: &MetadataImage| {
+            image.controller_id() == broker.id && searched != Some(image.offset())
+        };
+        let image = broker.metadata.wait_until(is_new).await;
+        if Growth::new(&image, &broker.effective.settings(), &broker.config()).is_due() {
+            if let Err(error) = grow(broker, image).await {
+                warn!(%error, "cannot add replicas to existing topics; retrying");
+            }
+            // Disk space may become free without a change of the metadata.
+            (searched, pause) = (None, RETRY_AFTER.min(pause * 2));
+        } else {
+            (searched, pause) = (Some(image.offset()), SEARCH_INTERVAL);
+            drop(image);
+        }
+        sleep(pause).await;
+    }
+}
+
+/// A node that does not report its disk space gets no replicas, and does not hold up the others.
+async fn grow(broker: &Arc<Broker>, image: Arc<MetadataImage>) -> Result<(), String> {
+    let active = image.staying_brokers().filter(|it| it.is_active());
+    let ids: Vec<BrokerId> = active.map(|it| it.id).collect();
+    let (sizes, rooms) = measure(broker, ids).await;
+    let planner = broker.clone();
+    let planning = blocking(move || {
+        let (settings, config) = (planner.effective.settings(), planner.config());
+        Growth::new(&image, &settings, &config).requests(&sizes, rooms)
+    });
+    send(broker, planning.await).await?;
+    broker.catch_up().await;
+    Ok(())
 }
 
 /// `None` unless this node must give new nodes their share, and all nodes run without maintenance.
@@ -102,24 +145,18 @@ fn has_moves(image: &MetadataImage) -> bool {
 async fn share(broker: &Arc<Broker>) -> Result<(), String> {
     let image = Arc::clone(&broker.metadata.image());
     let ids: Vec<BrokerId> = image.staying_brokers().map(|it| it.id).collect();
-    let mut answers = stream::iter(ids)
-        .map(|id| async move { (id, timeout(TIMEOUT, usage(broker, id)).await) })
-        .buffer_unordered(AT_ONCE);
-    let (mut sizes, mut rooms) = (HashMap::new(), BTreeMap::new());
-    while let Some((id, answer)) = answers.next().await {
-        let usage = answer.ok().flatten();
-        let usage = usage.ok_or_else(|| format!("node {id} does not report its disk space"))?;
-        for (partition, size) in usage.sizes {
-            let largest: &mut u64 = sizes.entry(partition).or_default();
-            *largest = size.max(*largest);
-        }
-        if usage.room == 0 && image.balance().state().newcomers.contains(&id) {
+    let (sizes, measured) = measure(broker, ids.clone()).await;
+    let mut rooms = BTreeMap::new();
+    for id in ids {
+        let room = measured.get(&id);
+        let room = room.ok_or_else(|| format!("node {id} does not report its disk space"))?;
+        if room.optional == 0 && image.balance().state().newcomers.contains(&id) {
             warn!(
                 node = id,
                 "a new node gets no share, because its disk is nearly full"
             );
         }
-        rooms.insert(id, usage.room);
+        rooms.insert(id, room.optional);
     }
     let nodes = image.balance().state().newcomers.clone();
     let planning = blocking(move || share_requests(&image, &sizes, &rooms));
@@ -129,11 +166,37 @@ async fn share(broker: &Arc<Broker>) -> Result<(), String> {
         ?nodes,
         moves, "giving new nodes their share of the partitions"
     );
+    send(broker, requests).await
+}
+
+async fn send(broker: &Broker, requests: Vec<BalanceRequest>) -> Result<(), String> {
     for request in requests {
         let answer = broker.controller.balance(request).await;
         answer.map_err(|error| error.to_string())?;
     }
     Ok(())
+}
+
+/// The size of each partition's largest replica, and the rooms of those nodes that answer.
+async fn measure(
+    broker: &Arc<Broker>,
+    ids: Vec<BrokerId>,
+) -> (HashMap<TopicPartition, u64>, BTreeMap<BrokerId, Room>) {
+    let mut answers = stream::iter(ids)
+        .map(|id| async move { (id, timeout(TIMEOUT, usage(broker, id)).await) })
+        .buffer_unordered(AT_ONCE);
+    let (mut sizes, mut rooms) = (HashMap::new(), BTreeMap::new());
+    while let Some((id, answer)) = answers.next().await {
+        let Ok(Some(usage)) = answer else {
+            continue;
+        };
+        for (partition, size) in usage.sizes {
+            let largest: &mut u64 = sizes.entry(partition).or_default();
+            *largest = size.max(*largest);
+        }
+        rooms.insert(id, usage.room);
+    }
+    (sizes, rooms)
 }
 
 async fn usage(broker: &Arc<Broker>, id: BrokerId) -> Option<Usage> {
@@ -155,7 +218,11 @@ async fn usage(broker: &Arc<Broker>, id: BrokerId) -> Option<Usage> {
     });
     (response.error_code == 0).then(|| Usage {
         sizes: sizes.collect(),
-        room: room_of(online().map(|dir| (dir.total_bytes, dir.usable_bytes))),
+        room: Room::of(
+            online()
+                .map(|dir| (dir.total_bytes, dir.usable_bytes))
+                .collect(),
+        ),
     })
 }
 
@@ -169,6 +236,10 @@ fn own_usage(broker: &Broker) -> Usage {
         sizes: sizes
             .map(|log| (log.partition().clone(), log.size()))
             .collect(),
-        room: room_of(spaces.map(|space| (bytes(space.total), bytes(space.free)))),
+        room: Room::of(
+            spaces
+                .map(|space| (bytes(space.total), bytes(space.free)))
+                .collect(),
+        ),
     }
 }

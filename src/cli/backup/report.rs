@@ -423,7 +423,7 @@ impl Report {
         }
         text += "2. If the original cluster is stopped for good, run `klamm backup take-over`. Until then, this\n   \
                  cluster only reads the bucket, and its new records have no backup.\n\
-                 3. Add further nodes with the same configuration and --join. Then run `klamm cluster rebalance --raise 3`.\n";
+                 3. Add further nodes with the same configuration and --join. Topics then get their replicas back.\n";
         if !self.kept_configs.is_empty() {
             let configs: Vec<_> = self
                 .kept_configs

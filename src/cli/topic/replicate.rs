@@ -20,6 +20,8 @@ use klamm_protocol::balance::Action;
 #[command(
     after_help = "Topics can be read and written while their replicas are copied, a few per node at a time. The command changes nothing if the nodes have too little free space. The leaders of the changed partitions are spread over their nodes. If the command is interrupted, the cluster continues; --cancel restores the previous replicas.
 
+A topic whose replication factor nobody has chosen gets three replicas when the cluster has three nodes. After this command, the topic keeps its factor, even if the command changes no replicas or cancels their copying.
+
 Unless min.insync.replicas is configured, it follows the replicas: 2 with three or more, otherwise 1. With 2, a record that was acknowledged with acks=all survives the loss of any node.
 
 Examples:
@@ -91,6 +93,11 @@ impl Replicate {
             fewer_racks: plan.racks,
             min_insync_replicas_set: Vec::new(),
         };
+        if !self.dry_run && facts.is_klamm {
+            let chosen = names.iter().filter_map(|it| facts.metadata.topics.get(*it));
+            let ids: Vec<_> = chosen.map(|topic| topic.id).collect();
+            client.keep_replication_factors(&ids).await?;
+        }
         if !self.dry_run && !answer.partitions.is_empty() {
             note(answer.effort.text());
             let started = client

@@ -7,36 +7,8 @@ use crate::log_dirs::Dir;
 use crate::metadata::{ClusterMetadata, Partition, Topic};
 use crate::reassignments::Reassignment;
 use klamm_base::ids::{BrokerId, TopicPartition};
-use klamm_base::planner::room_of;
+use klamm_base::planner::Room;
 use klamm_protocol::balance::BalancedNode;
-
-/// Required moves may always take one part in this many of the free space. Otherwise a large disk that is
-/// nearly full would refuse even an empty replica.
-const SMALL_PART: i64 = 10;
-
-/// The bytes that a node may get.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Room {
-    /// For moves that only balance.
-    pub optional: u64,
-    pub required: u64,
-    /// The number of log directories that share these bytes.
-    pub directories: usize,
-}
-
-impl Room {
-    /// `spaces` are the total and the free bytes of each directory.
-    fn of(spaces: Vec<(i64, i64)>) -> Self {
-        let small = room_of(spaces.iter().map(|(_, free)| (0, free / SMALL_PART)));
-        let directories = spaces.len();
-        let optional = room_of(spaces);
-        Self {
-            directories,
-            optional,
-            required: optional.max(small),
-        }
-    }
-}
 
 #[derive(Default)]
 pub struct Facts {
@@ -127,8 +99,7 @@ impl Facts {
         for (id, bytes) in expected {
             let missing = bytes - copied.get(&id).copied().unwrap_or(0);
             if let Some(room) = self.rooms.get_mut(&id) {
-                room.optional = room.optional.saturating_sub(missing.max(0) as u64);
-                room.required = room.required.saturating_sub(missing.max(0) as u64);
+                room.reserve(missing);
             }
         }
     }

@@ -46,6 +46,8 @@ pub struct Facts {
     pub leaving: BTreeSet<BrokerId>,
     /// Topics whose `min.insync.replicas` is known to be 1.
     pub min_isr_of_one: BTreeSet<String>,
+    /// Topics that get three replicas without a command.
+    pub growing: BTreeSet<String>,
     pub throttles: Vec<Throttle>,
     /// `None` if no replica is being added, or if their rate has no limit.
     pub move_rate: Option<MoveRate>,
@@ -154,7 +156,8 @@ impl Facts {
         let hides_topics = reports.iter().any(|report| report.hides_topics);
         // Kafka lists only the brokers that have fetched recently.
         let lists_members = reports.iter().any(|report| report.runs);
-        let (drained, leaving) = join(client.drained_nodes(), client.leaving_nodes()).await;
+        let of_nodes = join(client.drained_nodes(), client.leaving_nodes());
+        let ((drained, leaving), growing) = join(of_nodes, client.growing_topics()).await;
         let of_side = |side| timeout(TIMEOUT, throttles::collect(client, &metadata, side));
         let (sending, receiving) = join(of_side(Side::Leader), of_side(Side::Follower)).await;
         let throttles = sending.into_iter().chain(receiving).flatten().collect();
@@ -204,6 +207,8 @@ impl Facts {
             };
             (id, node)
         };
+        let topics = metadata.topics.values();
+        let growing = topics.filter(|topic| growing.contains(&topic.id));
         Ok(Self {
             cluster_id: metadata.cluster_id.clone(),
             nodes: nodes.map(node).collect(),
@@ -212,6 +217,7 @@ impl Facts {
             drained,
             leaving,
             min_isr_of_one: of_one.map(|(topic, _)| topic.clone()).collect(),
+            growing: growing.map(|topic| topic.name.clone()).collect(),
             throttles,
             move_rate,
             arriving: arriving(&metadata),

@@ -581,12 +581,14 @@ fn wait_for_replicas(facts: &Facts) -> String {
 fn step_towards_replicas(facts: &Facts) -> Option<String> {
     let is_few = |p: &&Replicated| !p.internal && p.replication_factor < SAFE_REPLICAS;
     let few = facts.partitions.iter().filter(is_few);
-    let few: BTreeSet<&str> = few.map(|p| &*p.name.topic).collect();
+    let (growing, few): (BTreeSet<&str>, BTreeSet<&str>) = few
+        .map(|p| &*p.name.topic)
+        .partition(|topic| facts.growing.contains(*topic));
     let raise = format!("`klamm cluster rebalance --raise {SAFE_REPLICAS}`");
     let condition = if few.is_empty() {
         String::new()
     } else {
-        format!(", after {raise} has added replicas to the existing topics")
+        format!(", after {raise} has added replicas to the topics with a chosen replication factor")
     };
     let holds_partitions = |node: &&Node| node.roles != Roles::Controller;
     match facts.nodes.values().filter(holds_partitions).count() {
@@ -594,6 +596,13 @@ fn step_towards_replicas(facts: &Facts) -> Option<String> {
         1 => return Some(format!("`klamm cluster token` shows how to add nodes. With three, the cluster survives the loss of one{condition}")),
         2 => return Some(format!("add a third node, and the cluster survives the loss of one{condition}. `klamm cluster token` shows how")),
         _ => {}
+    }
+    if few.is_empty() && !growing.is_empty() {
+        let have = if growing.len() == 1 { "has" } else { "have" };
+        return Some(format!(
+            "{} {have} fewer than {SAFE_REPLICAS} replicas. The cluster adds them as soon as {SAFE_REPLICAS} nodes have enough free space, and are neither cordoned nor leaving. `klamm cluster log-dirs` shows the disks",
+            plural(growing.len() as i64, "topic")
+        ));
     }
     // With a pattern, `topic replicate` would also lower the topics that have more replicas.
     let command = match few.len() {

@@ -448,6 +448,24 @@ fn more_nodes_are_not_promised_to_protect_topics_with_one_replica() {
 }
 
 #[test]
+fn topics_that_grow_with_the_cluster_need_no_command() {
+    for (nodes, words) in [
+        ("1", "how to add nodes"),
+        ("1 2", "add a third node"),
+        ("1 2 3", "The cluster adds them"),
+    ] {
+        let mut facts = facts(nodes, &["1/1/1"]);
+        facts.growing.insert("t".into());
+        let step = judge(&facts).next_step.unwrap();
+        assert!(step.contains(words), "{step}");
+        assert!(
+            !step.contains("--raise") && !step.contains("replicate"),
+            "{step}"
+        );
+    }
+}
+
+#[test]
 fn node_with_a_closed_port_is_not_to_be_started() {
     let mut facts = facts("1 2 3!", &["123/12/2"]);
     let mut closed = concern("unreachable", false);

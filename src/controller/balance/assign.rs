@@ -1,10 +1,14 @@
 //! Moves that an operator needs: to chosen nodes, away from leaving nodes, or to another number of
 //! replicas. They replace earlier moves of their partitions.
 
+use std::collections::BTreeSet;
+
 use super::load::Load;
 use super::stage::Queued;
 use crate::Controller;
-use crate::balance_notes::{move_record, note_assignment, state_record};
+use crate::balance_notes::{
+    changes_factor, move_record, note_assignment, note_chosen_factors, state_record,
+};
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::balance::{MoveCause, PlannedMove};
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
@@ -22,6 +26,10 @@ impl Controller {
         let rate = Some(request.rate).filter(|rate| *rate > 0);
         let mut records = Vec::from_iter(state_record(draft, |it| it.rate = rate.or(it.rate)));
         let mut load = Load::of(draft, self.config.balance.max_moves_per_node);
+        let mut chosen = BTreeSet::new();
+        if cause == MoveCause::Replicate {
+            chosen.extend(&request.chosen_topics);
+        }
         for asked in &request.moves {
             let key = (asked.topic_id, asked.partition);
             let planned = planned(draft, asked, cause);
@@ -36,6 +44,12 @@ impl Controller {
             if cause == MoveCause::Reassign {
                 records.extend(note_assignment(draft, topic.id, asked.partition));
             }
+            // A removal keeps the factor that an earlier move would have reached.
+            if cause != MoveCause::Remove
+                && changes_factor(draft, topic, asked.partition, Some(&asked.replicas))
+            {
+                chosen.insert(topic.id);
+            }
             // A partition that is being copied only changes its target.
             if queued.partition.is_reassigning() || load.admits(draft, &queued) {
                 load.add(draft, &queued);
@@ -43,6 +57,7 @@ impl Controller {
             }
             records.push(move_record(key, Some(planned)));
         }
+        records.splice(..0, note_chosen_factors(draft, chosen));
         Ok(records)
     }
 }

@@ -53,7 +53,7 @@ impl Controller {
         let has_more = |topic: &TopicImage| {
             topic.iter().any(|(index, partition)| {
                 let planned = draft.balance().moves().get(&(topic.id, index));
-                let target = partition.replicas.len() - partition.removing().len();
+                let target = partition.target_replicas();
                 planned.map_or(target, |it| it.replicas.len()) > most
             })
         };

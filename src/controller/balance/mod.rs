@@ -1,8 +1,10 @@
-//! Balancing (decision 0033): the queue of planned moves, the share of new nodes, and drained and
-//! leaving nodes. The planner is in `base`, because commands use it, too.
+//! Balancing (decision 0033): the queue of planned moves, the share of new nodes, the replicas that a grown
+//! cluster adds, and drained and leaving nodes.
+//! The planner is in `base`, because commands use it, too.
 
 mod assign;
 mod drain;
+mod growth;
 mod leave;
 mod load;
 mod progress;
@@ -13,5 +15,6 @@ mod stage;
 #[cfg(test)]
 mod tests;
 
+pub use growth::Growth;
 pub use progress::{describe, waiting_moves};
 pub use share::share_requests;

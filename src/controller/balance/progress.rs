@@ -7,6 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::stage::{Queued, Stage};
 use klamm_base::metadata::MetadataImage;
+use klamm_base::metadata::balance::MoveCause;
 use klamm_protocol::balance::{BalanceResponse, BalancedNode, RequestedMove, WaitingMove};
 
 /// The progress covers the partitions of `only`, or all if it is empty.
@@ -33,6 +34,7 @@ pub fn describe(image: &MetadataImage, only: &[RequestedMove]) -> BalanceRespons
     let mut awaited = BTreeSet::new();
     for queued in moves.filter_map(|(key, planned)| Queued::of(image, *key, planned)) {
         response.moves_left += 1;
+        response.moves_growing += i32::from(queued.planned.cause == MoveCause::Growth);
         let stage = queued.stage();
         if matches!(stage, Stage::Waiting | Stage::Copying) {
             let copies = queued.planned.added().count() as i64;

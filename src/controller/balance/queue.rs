@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! - a move is an ordinary reassignment, so the old replicas stay until the new ones are in sync
-//! - a move stays in the queue until its preferred leader leads, or cannot
+//! - a move stays in the queue until its preferred leader leads, or cannot. A move that adds replicas to a
+//!   grown cluster leaves that to the regular election
 //! - a move that cannot make progress does not hold up the others
 //! - the replacement of a lost replica waits only for other such replacements
 //! - the rate of a command ends with the last move, whatever happens to the command
@@ -44,11 +45,15 @@ impl Controller {
         }
         let mut load = Load::of(draft, self.config.balance.max_moves_per_node);
         let (mut records, mut causes) = (Vec::new(), BTreeSet::new());
+        let mut raised = BTreeSet::new();
         for (key, planned) in moves.iter() {
             let earlier = records.len();
             let queued = Queued::of(draft, *key, planned);
             if !queued.is_some_and(|it| self.advance(draft, &it, &mut load, &mut records)) {
                 records.push(move_record(*key, None));
+                if planned.replicas.len() > planned.before.len() {
+                    raised.insert(key.0);
+                }
             }
             if records.len() > earlier {
                 causes.insert(in_words(planned.cause));
@@ -56,6 +61,9 @@ impl Controller {
             if records.len() >= MAX_RECORDS {
                 break;
             }
+        }
+        for topic in raised.into_iter().filter_map(|id| draft.topic_by_id(id)) {
+            self.raise_min_isr(draft, topic, &mut records);
         }
         self.because(Vec::from_iter(causes).join(", or "));
         records
@@ -86,6 +94,7 @@ impl Controller {
         };
         match queued.stage() {
             Stage::Superseded => false,
+            Stage::Copied if planned.cause == MoveCause::Growth => false,
             Stage::Copied => {
                 let election = self.elect_preferred(draft, topic, index);
                 let is_asked = election.is_some();
@@ -156,5 +165,6 @@ fn in_words(cause: MoveCause) -> &'static str {
         MoveCause::Reassign => "a client has chosen the replicas",
         MoveCause::Remove => "a node is leaving",
         MoveCause::Replicate => "a client has changed the number of replicas",
+        MoveCause::Growth => "the cluster now has enough nodes for more replicas",
     }
 }

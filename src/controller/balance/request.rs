@@ -1,17 +1,17 @@
 //! Balance: the changes that klamm's commands and the automatic balancing request.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
-use super::stage::{Queued, Stage};
+use super::stage::{Queued, Stage, as_planned};
 use crate::Controller;
-use crate::balance_notes::{move_record, state_record};
+use crate::balance_notes::{move_record, note_chosen_factors, state_record};
 use crate::decision::Decision;
 use crate::partitions::manual_assignment::check_manual_assignment;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::balance::{MoveCause, PlannedMove};
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
 use klamm_base::{ApiError, ErrorCode};
-use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, MAX_MOVES, RequestedMove};
+use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, MAX_MOVES};
 
 /// Maximum number of nodes in a request.
 const MAX_NODES: usize = 1_000;
@@ -38,6 +38,7 @@ impl Controller {
             Action::Reassign => self.assign_replicas(draft, request, MoveCause::Reassign)?,
             Action::Remove => self.assign_replicas(draft, request, MoveCause::Remove)?,
             Action::Replicate => self.assign_replicas(draft, request, MoveCause::Replicate)?,
+            Action::Grow => self.queue_growth(draft, &request.moves),
             Action::Cancel => {
                 // Otherwise the moves for new nodes would soon begin again.
                 let state = state_record(draft, |state| state.newcomers.clear());
@@ -100,6 +101,7 @@ fn check(request: &BalanceRequest) -> Result<Action, ApiError> {
     let action = action.ok_or_else(|| invalid("The action is unknown."))?;
     ApiError::check_limit(request.nodes.len(), MAX_NODES, "nodes")?;
     ApiError::check_limit(request.moves.len(), MAX_MOVES, "moves")?;
+    ApiError::check_limit(request.chosen_topics.len(), MAX_MOVES, "topics")?;
     let mut seen = HashSet::new();
     if !request
         .moves
@@ -117,6 +119,7 @@ fn check(request: &BalanceRequest) -> Result<Action, ApiError> {
 /// Queues the moves of the partitions that are still as the plan has assumed.
 fn queue(draft: &MetadataImage, request: &BalanceRequest, cause: MoveCause) -> Records {
     let (balance, mut records) = (draft.balance(), Vec::new());
+    let mut chosen = BTreeSet::new();
     for asked in &request.moves {
         check_manual_assignment(draft, &asked.replicas, None)?;
         let key = (asked.topic_id, asked.partition);
@@ -126,7 +129,10 @@ fn queue(draft: &MetadataImage, request: &BalanceRequest, cause: MoveCause) -> R
         let is_taken = balance.moves().contains_key(&key)
             || (cause == MoveCause::NewNode && balance.is_assigned_by_hand(key.0, key.1));
         if is_as_planned && !is_taken {
-            records.push(move_record(key, Some(planned(asked, cause))));
+            records.push(move_record(key, Some(as_planned(asked, cause))));
+            if asked.replicas.len() != asked.before.len() {
+                chosen.insert(asked.topic_id);
+            }
         }
     }
     if !records.is_empty() {
@@ -138,14 +144,6 @@ fn queue(draft: &MetadataImage, request: &BalanceRequest, cause: MoveCause) -> R
         let waits = |id: &i32| cause == MoveCause::NewNode && !request.nodes.contains(id);
         state.newcomers.retain(waits);
     });
-    Ok(state.into_iter().chain(records).collect())
-}
-
-fn planned(asked: &RequestedMove, cause: MoveCause) -> PlannedMove {
-    PlannedMove {
-        cause,
-        before: asked.before.iter().copied().collect(),
-        replicas: asked.replicas.iter().copied().collect(),
-        bytes: asked.bytes,
-    }
+    let chosen = note_chosen_factors(draft, chosen);
+    Ok(state.into_iter().chain(chosen).chain(records).collect())
 }

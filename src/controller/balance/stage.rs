@@ -2,8 +2,9 @@
 //! to continue.
 
 use klamm_base::ids::{BrokerId, TopicId};
-use klamm_base::metadata::balance::PlannedMove;
+use klamm_base::metadata::balance::{MoveCause, PlannedMove};
 use klamm_base::metadata::{MetadataImage, PartitionRegistration, TopicImage};
+use klamm_protocol::balance::RequestedMove;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
@@ -15,6 +16,16 @@ pub enum Stage {
     HandingOver,
     /// Something else has changed the replicas.
     Superseded,
+}
+
+/// The move from the replicas that its plan has assumed.
+pub fn as_planned(asked: &RequestedMove, cause: MoveCause) -> PlannedMove {
+    PlannedMove {
+        cause,
+        before: asked.before.iter().copied().collect(),
+        replicas: asked.replicas.iter().copied().collect(),
+        bytes: asked.bytes,
+    }
 }
 
 /// A planned move with its partition.

@@ -129,6 +129,9 @@ impl Controller {
             name: name.into(),
             level,
         });
+        if name == KLAMM_VERSION {
+            records.extend(self.convert_to_level(draft, level));
+        }
         Ok(())
     }
 

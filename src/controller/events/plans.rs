@@ -53,5 +53,6 @@ pub fn because(change: &PartitionChange, image: &MetadataImage) -> Option<&'stat
         MoveCause::Reassign => ", because `klamm topic reassign` requested it",
         MoveCause::Remove => ", because a node is leaving",
         MoveCause::Replicate => ", because `klamm topic replicate` requested it",
+        MoveCause::Growth => ", because the cluster now has enough nodes for more replicas",
     })
 }

@@ -9,6 +9,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableT
 use kafka_protocol::protocol::StrBytes;
 
 use super::{Records, changed_meanwhile, invalid, same_link};
+use crate::balance_notes::goal_record;
 use crate::decision::MAX_RECORDS_PER_USER_OP;
 use crate::topics::create_topics::{NewNames, check_name};
 use crate::{Controller, overrides};
@@ -106,7 +107,7 @@ impl Controller {
         Ok(records)
     }
 
-    /// It gets the number of replicas of the `former` topic, and the configs that are not copied.
+    /// It gets the number of replicas and the replica goal of the `former` topic, and the configs that are not copied.
     fn create_mirror(
         &mut self,
         draft: &MetadataImage,
@@ -127,7 +128,7 @@ impl Controller {
                 .filter(|(key, _)| !is_copied(key)),
         );
         let replicas = former.and_then(|it| it.partition(0));
-        let replicas = replicas.map_or(-1, |it| (it.replicas.len() - it.removing().len()) as i16);
+        let replicas = replicas.map_or(-1, |it| it.target_replicas() as i16);
         let configs = values.into_iter().map(|(key, value)| {
             CreatableTopicConfig::default()
                 .with_name(key.into())
@@ -140,6 +141,9 @@ impl Controller {
             .with_configs(configs.collect());
         let mut records = Vec::new();
         let created = self.create_topic(draft, &topic, &mut records, None)?;
+        if let Some(goal) = former.and_then(|it| draft.balance().replica_goal(it.id)) {
+            records.push(goal_record(created.topic_id, Some(goal)));
+        }
         records.push(MetadataRecord::MirrorTopic {
             topic_id: created.topic_id,
             mirror: Arc::new(mirror),

@@ -12,7 +12,7 @@
 //!   replaces the second. Kafka's controller forgets the first; a cancellation then keeps replicas
 //!   that were only on their way
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use kafka_protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -24,7 +24,7 @@ use kafka_protocol::messages::{
 use super::leader_and_isr::TopicScope;
 use super::partition_change::LeaderState;
 use crate::Controller;
-use crate::balance_notes::note_assignment;
+use crate::balance_notes::{changes_factor, note_assignment, note_chosen_factors};
 use crate::decision::{Decision, code_and_text};
 use crate::partitions::manual_assignment::{check_manual_assignment, check_uncordoned};
 use klamm_base::ApiError;
@@ -41,7 +41,7 @@ impl Controller {
         request: &AlterPartitionReassignmentsRequest,
     ) -> Decision<AlterPartitionReassignmentsResponse> {
         let mut records = Vec::new();
-        let mut seen = HashSet::new();
+        let (mut seen, mut chosen) = (HashSet::new(), BTreeSet::new());
         let mut responses = Vec::new();
         for asked in &request.topics {
             let name = &*asked.name.0;
@@ -71,6 +71,9 @@ impl Controller {
                 };
                 if let (Some(scope), Ok(_)) = (&scope, &outcome) {
                     records.extend(note_assignment(draft, scope.topic.id, index));
+                    if changes_factor(draft, scope.topic, index, target.as_deref()) {
+                        chosen.insert(scope.topic.id);
+                    }
                 }
                 let outcome = outcome.map(|record| records.extend(record));
                 if let Err(error) = &outcome {
@@ -88,6 +91,7 @@ impl Controller {
                     .with_name(asked.name.clone()),
             );
         }
+        records.splice(..0, note_chosen_factors(draft, chosen));
         // Partitions are independent of each other, so a request may have any number of them.
         Decision::divisible(
             records,
@@ -157,7 +161,7 @@ fn alter(
     };
     check_manual_assignment(scope.draft, target, None)?;
     check_uncordoned(scope.draft, &without(target, &partition.replicas))?;
-    let factor = without(&partition.replicas, partition.removing()).len();
+    let factor = partition.target_replicas();
     if !allow_factor_change && factor != target.len() {
         return Err(ApiError::new(
             ErrorCode::InvalidReplicationFactor,

@@ -102,7 +102,7 @@ impl Controller {
         }
         // A partition that is being moved has its old and its new replicas.
         let first = topic.partitions.first();
-        let factor = first.map_or(0, |p| p.replicas.len() - p.removing().len());
+        let factor = first.map_or(0, |p| p.target_replicas());
         let replicas: Vec<Replicas> = match &asked.assignments {
             Some(assignments) => assignments
                 .iter()

@@ -20,7 +20,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::coordinator_topics;
 use super::replica_placement;
 use crate::Controller;
-use crate::balance_notes::note_assignment;
+use crate::balance_notes::{note_assignment, note_goal};
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
 use crate::partitions::leader_and_isr::default_dir;
 use crate::partitions::manual_assignment::{check_manual_assignment, check_uncordoned};
@@ -30,7 +30,7 @@ use klamm_base::ErrorCode;
 use klamm_base::audit;
 use klamm_base::config::describe::describe_topic;
 use klamm_base::config::{Overrides, alter};
-use klamm_base::metadata::balance::ALL_PARTITIONS;
+use klamm_base::metadata::balance::{ALL_PARTITIONS, BalanceRecord, ReplicaGoal};
 use klamm_base::metadata::{
     ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, Replicas,
 };
@@ -55,15 +55,19 @@ impl Controller {
         let mut records = Vec::new();
         let (mut results, mut described) = (Vec::new(), Described::new());
         let mut names = NewNames::new(self.ignores_case);
+        let mut counted = 0;
         for topic in &request.topics {
             let name = &*topic.name.0;
             if duplicates.contains(name) {
                 continue;
             }
+            let earlier = records.len();
             let outcome = check_name(draft, &mut names, name)
                 .and_then(|()| self.create_topic(draft, topic, &mut records, Some(&mut described)));
             results.push(outcome.unwrap_or_else(|error| refused(name, &error)));
-            if records.len() > MAX_RECORDS_PER_USER_OP {
+            // Kafka has no goals, and a request that it accepts must not fail because of them.
+            counted += records[earlier..].iter().filter(|it| !is_goal(it)).count();
+            if counted > MAX_RECORDS_PER_USER_OP {
                 return Err(ApiError::too_many_records());
             }
         }
@@ -132,6 +136,8 @@ impl Controller {
         }));
         if !topic.assignments.is_empty() {
             records.extend(note_assignment(draft, topic_id, ALL_PARTITIONS));
+        } else if topic.replication_factor == -1 && !self.settings.has_chosen_replication_factor() {
+            records.extend(note_goal(draft, topic_id, replicas, ReplicaGoal::Default));
         }
         let replication_factor = replicas as i16;
         let num_partitions = assignments.len() as i32;
@@ -217,6 +223,13 @@ impl Controller {
             })
             .collect()
     }
+}
+
+fn is_goal(record: &MetadataRecord) -> bool {
+    matches!(
+        record,
+        MetadataRecord::Balance(BalanceRecord::ReplicaGoal { .. })
+    )
 }
 
 /// Builds a new partition on these brokers. `None` if none of them is active.

@@ -100,12 +100,8 @@ impl Controller {
         let deleted = DeletedTopic {
             name: topic.name.clone(),
             deleted_ms: now,
-            replicas: topic
-                .partitions
-                .iter()
-                .map(|it| it.settled_replicas())
-                .max()
-                .unwrap_or(1) as i16,
+            replicas: topic.replication_factor() as i16,
+            replica_goal: draft.goal_of_copy(topic),
             configs,
             partitions: partitions.collect(),
         };

@@ -1,7 +1,6 @@
 //! Topics: creation, new partitions, deletion.
 
 pub(crate) mod audit_topic;
-pub(crate) mod coordinator_replicas;
 pub mod coordinator_topics;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;

@@ -11,8 +11,10 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::create_topics::{NewNames, check_name};
 use crate::Controller;
+use crate::balance_notes::note_goal;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
 use klamm_base::ids::TimestampMs;
+use klamm_base::metadata::balance::ReplicaGoal;
 use klamm_base::metadata::restores::TopicRestore;
 use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord, TopicImage};
 use klamm_base::{ApiError, ErrorCode};
@@ -70,6 +72,10 @@ impl Controller {
             .with_replication_factor(request.replication_factor)
             .with_configs(configs.collect());
         let created = self.create_topic(draft, &topic, &mut records, None)?;
+        if let Some(goal) = ReplicaGoal::from_code(request.replica_goal) {
+            let replicas = created.replication_factor as usize;
+            records.extend(note_goal(draft, created.topic_id, replicas, goal));
+        }
         for record in &mut records {
             if let MetadataRecord::Partition {
                 partition,

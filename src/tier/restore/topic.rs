@@ -17,6 +17,7 @@ use crate::format::names::Folder;
 use crate::store::Objects;
 use klamm_base::config::Overrides;
 use klamm_base::ids::{TimestampMs, TopicId, TopicPartition};
+use klamm_base::metadata::balance::ReplicaGoal;
 use klamm_base::metadata::deleted_topics::DeletedTopic;
 use klamm_base::metadata::restores::TopicRestore;
 use klamm_base::metadata::{MetadataImage, ResourceType, TopicImage};
@@ -29,6 +30,8 @@ pub struct TopicPlan {
     pub id: TopicId,
     pub configs: Overrides,
     pub replicas: usize,
+    /// `None` if the backup is from release 0.6 or earlier.
+    pub replica_goal: Option<ReplicaGoal>,
     pub scope: Scope,
     /// With both, every node finds this plan again.
     pub at: TimestampMs,
@@ -276,12 +279,8 @@ impl TopicPlan {
                 .iter()
                 .map(|(key, value)| (key.to_string(), value.to_string()))
                 .collect(),
-            replicas: topic
-                .partitions
-                .iter()
-                .map(|it| it.settled_replicas())
-                .max()
-                .unwrap_or(1),
+            replicas: topic.replication_factor(),
+            replica_goal: basis.snapshot.image.goal_of_copy(topic),
             scope: if basis.takes_all {
                 Scope::Uploads
             } else {
@@ -373,6 +372,7 @@ impl TopicPlan {
             id,
             configs: deleted.configs.clone(),
             replicas: deleted.replicas.max(1) as usize,
+            replica_goal: deleted.replica_goal,
             scope: Scope::Deletion,
             at: deleted.deleted_ms,
             last_snapshot: catalog.next_number() - 1,

@@ -14,6 +14,7 @@ use crate::restore::{
 use crate::{CONTROLLER_TIMEOUT, Tier};
 use klamm_base::config::{Overrides, TopicConfig};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicId};
+use klamm_base::metadata::balance::ReplicaGoal;
 use klamm_base::metadata::{MetadataImage, TopicImage};
 use klamm_base::tasks::{blocking, join_all};
 use klamm_base::{ApiError, ErrorCode};
@@ -172,6 +173,9 @@ impl Tier {
             .staying_brokers()
             .filter(|it| image.is_active(it.id))
             .count();
+        let goal = plan
+            .replica_goal
+            .unwrap_or_else(|| ReplicaGoal::assumed(plan.replicas));
         let mut begin = BeginRestoreRequest {
             name: request.name.clone(),
             source: source.clone(),
@@ -190,6 +194,7 @@ impl Tier {
             replaces: request.replaces,
             accepts_missing: request.accepts_missing,
             is_of_deleted: deleted.is_some(),
+            replica_goal: ReplicaGoal::code((request.replicas == 0).then_some(goal)),
         };
         // The controller validates the configs, which must precede their use here.
         let mut begun = controller.begin_restore(begin.clone()).await?;

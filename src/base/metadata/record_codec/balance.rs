@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::ids::BrokerId;
-use crate::metadata::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove};
+use crate::metadata::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove, ReplicaGoal};
 use crate::metadata::wire::{DecodeError, Reader, Writer};
 
 const STATE: u64 = 0;
@@ -12,6 +12,7 @@ const MOVE: u64 = 1;
 const ASSIGNED_BY_HAND: u64 = 2;
 /// Written only while a node is leaving.
 const STATE_WITH_LEAVING: u64 = 3;
+const REPLICA_GOAL: u64 = 4;
 
 pub fn write_balance(w: &mut Writer<'_>, record: &BalanceRecord) {
     match record {
@@ -54,6 +55,11 @@ pub fn write_balance(w: &mut Writer<'_>, record: &BalanceRecord) {
             w.uuid(*topic_id);
             w.i64(i64::from(*partition));
         }
+        BalanceRecord::ReplicaGoal { topic_id, goal } => {
+            w.uvarint(REPLICA_GOAL);
+            w.uuid(*topic_id);
+            w.i64(ReplicaGoal::code(*goal).into());
+        }
     }
     w.tagged(&[]);
 }
@@ -81,6 +87,10 @@ pub fn read_balance(r: &mut Reader<'_>) -> Result<BalanceRecord, DecodeError> {
             topic_id: r.uuid()?,
             partition: r.i32()?,
         },
+        REPLICA_GOAL => BalanceRecord::ReplicaGoal {
+            topic_id: r.uuid()?,
+            goal: ReplicaGoal::from_code(r.i16()?),
+        },
         _ => return Err(DecodeError::OutOfRange),
     })
 }
@@ -104,6 +114,7 @@ fn read_move(r: &mut Reader<'_>) -> Result<PlannedMove, DecodeError> {
         MoveCause::Reassign,
         MoveCause::Remove,
         MoveCause::Replicate,
+        MoveCause::Growth,
     ];
     let cause = causes.into_iter().find(|cause| *cause as u64 == code);
     Ok(PlannedMove {

@@ -19,6 +19,7 @@ use self::links::{read_link, read_mirror, write_link, write_mirror};
 use self::partition::{
     read_partition, read_partition_change, write_partition, write_partition_change,
 };
+use super::balance::ReplicaGoal;
 use super::configs::{ConfigResource, ResourceType};
 use super::deleted_topics::DeletedTopic;
 use super::record::MetadataRecord;
@@ -60,6 +61,8 @@ mod kind {
 
 /// The tagged field of BucketClaim.
 const KNOWN_SNAPSHOT: u64 = 0;
+/// The tagged field of DeletedTopic.
+const REPLICA_GOAL: u64 = 0;
 
 /// All types are still at their first version.
 const VERSION: u64 = 0;
@@ -125,7 +128,8 @@ impl MetadataRecord {
             Self::DeletedTopic { topic_id, topic } => framed(kind::DELETED_TOPIC, &|w| {
                 w.uuid(*topic_id);
                 w.option(topic.as_deref(), |w, topic| topic.write(w));
-                w.tagged(&[]);
+                let goal = ReplicaGoal::code(topic.as_ref().and_then(|it| it.replica_goal));
+                w.tagged(&[(REPLICA_GOAL, goal != 0, &|w| w.i64(goal.into()))]);
             }),
             Self::DeletedUploads {
                 topic_id,
@@ -313,10 +317,17 @@ impl MetadataRecord {
                 })?;
                 return finish(r, Self::BucketClaim(Arc::new(claim)));
             }
-            kind::DELETED_TOPIC => Self::DeletedTopic {
-                topic_id: r.uuid()?,
-                topic: r.option(DeletedTopic::read)?.map(Arc::new),
-            },
+            kind::DELETED_TOPIC => {
+                let (topic_id, mut topic) = (r.uuid()?, r.option(DeletedTopic::read)?);
+                r.tagged(|tag, r| {
+                    if let (REPLICA_GOAL, Some(topic)) = (tag, &mut topic) {
+                        topic.replica_goal = ReplicaGoal::from_code(r.i16()?);
+                    }
+                    Ok(())
+                })?;
+                let topic = topic.map(Arc::new);
+                return finish(r, Self::DeletedTopic { topic_id, topic });
+            }
             kind::DELETED_UPLOADS => Self::DeletedUploads {
                 topic_id: r.uuid()?,
                 deleted_ms: r.option(Reader::i64)?,

@@ -215,22 +215,24 @@ impl Changed<'_> {
     fn add_balance(&mut self, action: balance::Action, asked: &BalanceRequest) {
         let rule = self.rule(Alter, Cluster, CLUSTER_NAME);
         let image = self.session.broker.metadata.image();
+        let topic = |id| match image.topic_by_id(id) {
+            Some(topic) => Resource::new("topic", &topic.name),
+            None => Resource::new("topic", &uuid64::to_string(id)),
+        };
         let of_moves = asked.moves.iter().map(|it| {
-            let name = match image.topic_by_id(it.topic_id) {
-                Some(topic) => topic.name.to_string(),
-                None => uuid64::to_string(it.topic_id),
-            };
             let (partition, replicas) = (it.partition, joined(&it.replicas));
-            Resource::new("topic", &name)
-                .changing(&format!("{action:?} partition {partition}: {replicas}"))
+            topic(it.topic_id).changing(&format!("{action:?} partition {partition}: {replicas}"))
         });
+        let of_topics = asked.chosen_topics.iter().map(|id| topic(*id));
         let of_nodes = asked
             .nodes
             .iter()
             .map(|id| Resource::new("node", &id.to_string()));
-        let is_general = asked.moves.is_empty() && asked.nodes.is_empty();
+        let is_general =
+            asked.moves.is_empty() && asked.nodes.is_empty() && asked.chosen_topics.is_empty();
         let of_cluster = is_general.then(|| Resource::new("cluster", CLUSTER_NAME));
         let others = of_nodes
+            .chain(of_topics)
             .chain(of_cluster)
             .map(|it| it.changing(&format!("{action:?}")));
         for resource in of_moves.chain(others) {

@@ -8,12 +8,12 @@ use crate::api::forward::{FORWARD_TIMEOUT_MS, mutate};
 use crate::api::leadership_transfers::settled;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use klamm_base::ids::BrokerId;
+use klamm_base::ids::{BrokerId, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::time::millis;
 use klamm_base::{ApiError, ErrorCode};
-use klamm_controller::balance::{describe, waiting_moves};
+use klamm_controller::balance::{Growth, describe, waiting_moves};
 use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse, MAX_MOVES, RequestedMove};
 
 pub fn handle(cx: &Context, request: BalanceRequest) -> Reply<BalanceResponse> {
@@ -37,6 +37,9 @@ pub fn handle(cx: &Context, request: BalanceRequest) -> Reply<BalanceResponse> {
             let mut response = state(&broker, &request.moves);
             if request.lists_waiting {
                 response.waiting = waiting_moves(&broker.metadata.image());
+            }
+            if request.lists_growing {
+                response.growing_topics = growing_topics(&broker);
             }
             Reply::Now(response)
         }
@@ -86,7 +89,9 @@ fn admit(cx: &Context, request: &BalanceRequest) -> Result<Action, ApiError> {
     }
     cx.check_api()?;
     ApiError::check_limit(request.moves.len(), MAX_MOVES, "moves")?;
-    let action = Action::from_code(request.action).filter(|it| *it != Action::Share);
+    ApiError::check_limit(request.chosen_topics.len(), MAX_MOVES, "topics")?;
+    let action =
+        Action::from_code(request.action).filter(|it| !matches!(it, Action::Share | Action::Grow));
     let action = action.ok_or(ErrorCode::InvalidRequest)?;
     if action != Action::Describe {
         cx.session.check_cluster(AclOperation::Alter)?;
@@ -101,6 +106,16 @@ fn state(broker: &Broker, only: &[RequestedMove]) -> BalanceResponse {
         registry_topic: registry_topic(broker),
         ..describe(&broker.metadata.image(), only)
     }
+}
+
+fn growing_topics(broker: &Broker) -> Vec<TopicId> {
+    let (image, config) = (broker.metadata.image(), broker.config());
+    let growth = Growth::new(&image, &broker.effective.settings(), &config);
+    let growing = image
+        .topics()
+        .iter_by_id()
+        .filter(|it| growth.makes_safe(it));
+    growing.map(|topic| topic.id).collect()
 }
 
 /// Empty without a registry.

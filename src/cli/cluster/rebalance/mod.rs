@@ -69,14 +69,18 @@ impl Rebalance {
         if self.cancel {
             return cancel(client, format).await;
         }
-        let state = client
+        let mut state = client
             .balance(&BalanceRequest::of(Action::Describe))
             .await?;
-        if state.moves_left == 0 || self.raise.is_some() {
+        let has_earlier_plan = state.moves_left > state.moves_growing;
+        if !has_earlier_plan || self.raise.is_some() {
             client.require_all_topics(REFUSAL).await?;
         }
-        if state.moves_left > 0 {
+        if has_earlier_plan || (state.moves_left > 0 && self.no_wait) {
             return self.follow_earlier(client, state, format).await;
+        }
+        if state.moves_left > 0 && !self.dry_run {
+            state = self.await_growth(client, &state).await?;
         }
         let facts = client.move_facts().await?;
         let plan = facts.plan_rebalance(self.raise.map_or(0, usize::from))?;
@@ -101,6 +105,28 @@ impl Rebalance {
             answer.min_insync_replicas_set = derived.raised(client).await?;
         }
         self.conclude(client, answer, format).await
+    }
+
+    /// Waits for the replicas that the cluster is adding by itself, because a plan would skip their partitions.
+    /// Returns the state after that.
+    async fn await_growth(
+        &self,
+        client: &Client,
+        state: &BalanceResponse,
+    ) -> Result<BalanceResponse> {
+        note(format!(
+            "The cluster is adding replicas: {}.",
+            progress(state, 0)
+        ));
+        if self.rate.is_some() {
+            client
+                .start_moves(true, Action::Reassign, self.rate, &[])
+                .await?;
+        }
+        moves::follow(client, Started::Queued(state.metadata_offset), &[], &[]).await?;
+        Ok(client
+            .balance(&BalanceRequest::of(Action::Describe))
+            .await?)
     }
 
     /// Shows the moves of an earlier plan. No new plan follows, because it would undo a `--cancel`.

@@ -9,6 +9,7 @@ use super::error::{RecoveryError, refused};
 use super::node::StoppedNode;
 use super::replicas::FoundLog;
 use super::report::{LogReport, NodeReport, Outcome, PartitionReport, Report};
+use crate::balance_notes::note_goal;
 use crate::quorum::elections::is_majority;
 use crate::quorum::history::next_generation;
 use crate::quorum::log::format::next_index;
@@ -20,7 +21,8 @@ use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::metadata::snapshot::{self, LoadError, SnapshotHeader, SnapshotLoader};
 use klamm_base::metadata::{
     BrokerRegistration, DIRECTORY_LOST, DIRECTORY_UNASSIGNED, ELIGIBLE_LEADER_REPLICAS_VERSION,
-    MetadataImage, MetadataRecord, PartitionRegistration, Replicas, TopicImage, uuid64,
+    MetadataDelta, MetadataImage, MetadataRecord, PartitionRegistration, Replicas, TopicImage,
+    uuid64,
 };
 
 // The cluster may have continued without the given nodes. Numbers that it may have used are skipped.
@@ -387,7 +389,8 @@ impl<'a> Survivors<'a> {
     }
 }
 
-/// An image with these records, at the offset of `before`.
+/// An image with these records, at the offset of `before`. Topics that have lost replicas get them back when
+/// the cluster grows.
 pub fn rebuilt(
     before: &MetadataImage,
     mut records: impl Iterator<Item = MetadataRecord>,
@@ -398,7 +401,25 @@ pub fn rebuilt(
         loader.load(&chunk)?;
         chunk.clear();
     }
-    Ok(loader.finish())
+    let mut image = loader.finish();
+    for topic in before.topics().iter_by_id() {
+        let kept = image
+            .topic_by_id(topic.id)
+            .and_then(|kept| kept.partitions.iter().map(|it| it.settled_replicas()).min());
+        let had = topic
+            .partitions
+            .iter()
+            .map(|it| it.settled_replicas())
+            .min();
+        let grows = kept < had || before.balance().replica_goal(topic.id).is_some();
+        let goal = kept.zip(before.goal_of_copy(topic)).filter(|_| grows);
+        if let Some(record) = goal.and_then(|(kept, goal)| note_goal(before, topic.id, kept, goal))
+        {
+            let replayed = image.replay(&record, &mut MetadataDelta::default());
+            replayed.expect("a replica goal can always be replayed");
+        }
+    }
+    Ok(image)
 }
 
 fn report_node(node: &StoppedNode, image: &MetadataImage) -> NodeReport {

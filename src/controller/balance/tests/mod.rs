@@ -1,5 +1,7 @@
 //! The queue of moves, the share of new nodes and drained nodes, on a controller without a quorum.
 
+mod growth;
+
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
