@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::config::throttled_replicas::ThrottledReplicas;
 use klamm_base::ids::{BrokerId, TopicId};
-use klamm_base::metadata::balance::{
-    BalanceRecord, BalanceState, MoveCause, PlannedMove, ReplicaGoal,
-};
+use klamm_base::metadata::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove};
 use klamm_base::metadata::features::KLAMM_VERSION_0_7;
 use klamm_base::metadata::{
-    BrokerRegistration, ConfigResource, MetadataImage, MetadataRecord, ResourceType, TopicImage,
+    BrokerRegistration, ConfigResource, MetadataImage, MetadataRecord, ReplicaGoal, ResourceType,
+    TopicImage,
 };
 
 const THROTTLED_REPLICAS: [&str; 2] = [

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::balance::ReplicaGoal;
+use super::replica_goal::ReplicaGoal;
 use super::wire::{DecodeError, Reader, Writer};
 use crate::config::Overrides;
 use crate::ids::{LeaderEpoch, TimestampMs};

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::access::AccessImage;
-use super::balance::{BalanceImage, ReplicaGoal};
+use super::balance::BalanceImage;
 use super::broker::BrokerRegistration;
 use super::configs::{ConfigMap, ConfigResource, ConfigsImage, ResourceType};
 use super::defaults::{NodeDefaults, PublishedDefaults};
 use super::features::{KLAMM_VERSION, KLAMM_VERSION_0_7};
 use super::links::{LinksImage, MirrorTopic};
+use super::replica_goal::ReplicaGoal;
 use super::restores::TopicRestore;
 use super::schema_ids::SchemaIds;
 use super::sorted_map::SortedMap;

@@ -23,6 +23,7 @@ mod partition;
 mod record;
 mod record_codec;
 mod replay;
+mod replica_goal;
 pub mod restores;
 pub mod schema_ids;
 pub mod snapshot;
@@ -55,6 +56,7 @@ pub use partition::{
 };
 pub use record::MetadataRecord;
 pub use replay::ReplayError;
+pub use replica_goal::ReplicaGoal;
 pub use topics::{TopicImage, TopicsImage, unify};
 pub use wire::DecodeError;
 pub use wire::{Reader as WireReader, Writer as WireWriter};

@@ -7,9 +7,10 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::access::*;
-use super::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove, ReplicaGoal};
+use super::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove};
 use super::deleted_topics::{DeletedPartition, DeletedTopic};
 use super::links::{Link, Login, MirrorState, MirrorTopic, Patterns};
+use super::replica_goal::ReplicaGoal;
 use super::restores::TopicRestore;
 use super::testing::*;
 use super::uploads::{Claim, Hold, ManifestSummary, OldestEntry, UploadName, Uploads};

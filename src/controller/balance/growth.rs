@@ -17,10 +17,10 @@ use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::config::{BrokerConfig, Settings};
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
 use klamm_base::ids::{BrokerId, TopicPartition};
-use klamm_base::metadata::balance::{MoveCause, ReplicaGoal};
+use klamm_base::metadata::balance::MoveCause;
 use klamm_base::metadata::features::KLAMM_VERSION_0_7;
 use klamm_base::metadata::{
-    ConfigResource, MetadataImage, MetadataRecord, ResourceType, TopicImage,
+    ConfigResource, MetadataImage, MetadataRecord, ReplicaGoal, ResourceType, TopicImage,
 };
 use klamm_base::planner::{Goal, Node, Partition, Room, plan};
 use klamm_protocol::balance::{Action, BalanceRequest, MAX_MOVES, RequestedMove};

@@ -2,9 +2,8 @@
 
 use crate::Controller;
 use crate::balance_notes::goal_record;
-use klamm_base::metadata::balance::ReplicaGoal;
 use klamm_base::metadata::features::{KLAMM_VERSION, KLAMM_VERSION_0_7, supported};
-use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_base::metadata::{MetadataImage, MetadataRecord, ReplicaGoal};
 
 impl Controller {
     /// The records that must follow the record of a higher level, in the same batch.

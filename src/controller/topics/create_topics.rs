@@ -30,9 +30,9 @@ use klamm_base::ErrorCode;
 use klamm_base::audit;
 use klamm_base::config::describe::describe_topic;
 use klamm_base::config::{Overrides, alter};
-use klamm_base::metadata::balance::{ALL_PARTITIONS, BalanceRecord, ReplicaGoal};
+use klamm_base::metadata::balance::{ALL_PARTITIONS, BalanceRecord};
 use klamm_base::metadata::{
-    ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, Replicas,
+    ConfigResource, MetadataImage, MetadataRecord, PartitionRegistration, ReplicaGoal, Replicas,
 };
 use klamm_base::topic_name::{CLUSTER_METADATA_TOPIC, validate_topic_name};
 

@@ -14,9 +14,8 @@ use crate::Controller;
 use crate::balance_notes::note_goal;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
 use klamm_base::ids::TimestampMs;
-use klamm_base::metadata::balance::ReplicaGoal;
 use klamm_base::metadata::restores::TopicRestore;
-use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord, TopicImage};
+use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord, ReplicaGoal, TopicImage};
 use klamm_base::{ApiError, ErrorCode};
 use klamm_protocol::restores::{
     BeginRestoreRequest, BeginRestoreResponse, ReportRestoreRequest, ReportRestoreResponse,

@@ -14,8 +14,7 @@ use crate::restore::{
 use crate::{CONTROLLER_TIMEOUT, Tier};
 use klamm_base::config::{Overrides, TopicConfig};
 use klamm_base::ids::{BrokerId, TimestampMs, TopicId};
-use klamm_base::metadata::balance::ReplicaGoal;
-use klamm_base::metadata::{MetadataImage, TopicImage};
+use klamm_base::metadata::{MetadataImage, ReplicaGoal, TopicImage};
 use klamm_base::tasks::{blocking, join_all};
 use klamm_base::{ApiError, ErrorCode};
 use klamm_broker::restores::Restores;

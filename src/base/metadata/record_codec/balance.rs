@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::ids::BrokerId;
-use crate::metadata::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove, ReplicaGoal};
+use crate::metadata::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove};
+use crate::metadata::replica_goal::ReplicaGoal;
 use crate::metadata::wire::{DecodeError, Reader, Writer};
 
 const STATE: u64 = 0;

@@ -19,10 +19,10 @@ use self::links::{read_link, read_mirror, write_link, write_mirror};
 use self::partition::{
     read_partition, read_partition_change, write_partition, write_partition_change,
 };
-use super::balance::ReplicaGoal;
 use super::configs::{ConfigResource, ResourceType};
 use super::deleted_topics::DeletedTopic;
 use super::record::MetadataRecord;
+use super::replica_goal::ReplicaGoal;
 use super::restores::TopicRestore;
 use super::uploads::Claim;
 use super::wire::{DecodeError, Reader, Writer};

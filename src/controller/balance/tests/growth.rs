@@ -16,8 +16,8 @@ use klamm_base::audit::topic::{AUDIT, CREATION_TAG};
 use klamm_base::config::balance::DEFAULT_RATE;
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use klamm_base::ids::TopicPartition;
-use klamm_base::metadata::balance::{MoveCause, ReplicaGoal};
-use klamm_base::metadata::{MetadataRecord, PartitionChange, ResourceType};
+use klamm_base::metadata::balance::MoveCause;
+use klamm_base::metadata::{MetadataRecord, PartitionChange, ReplicaGoal, ResourceType};
 use klamm_base::planner::Room;
 use klamm_protocol::balance::{Action, BalanceRequest};
 
@@ -44,7 +44,7 @@ impl World {
     }
 
     /// Does what the broker of the active controller does. Returns the number of moves in the queue.
-    fn queue_growth(&mut self, disks: &[(i32, (i64, i64))]) -> i32 {
+    pub(super) fn queue_growth(&mut self, disks: &[(i32, (i64, i64))]) -> i32 {
         for request in self.plan_growth(disks) {
             self.send(&request).unwrap();
         }

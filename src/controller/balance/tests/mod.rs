@@ -545,8 +545,10 @@ fn a_leaving_node_gets_no_replicas_on_any_path() {
         world.mark(Action::Leave, &[1, 3]),
         Err(ErrorCode::InvalidRequest)
     );
+    assert_eq!(world.queue_growth(&[]), 0);
 
     world.mark(Action::Stay, &[2]).unwrap();
+    world.queue_growth(&[]);
     world.look();
     let offsets = world.image.topic(CONSUMER_OFFSETS).unwrap();
     assert_eq!(offsets.partitions[0].replicas.len(), 3);
