@@ -163,7 +163,6 @@ def cluster_grows_and_shrinks(network: Network) -> None:
     release.start(0)
     release.wait_until_ready(0)
     first, template = release.pods[0], release.spec["template"]
-    first.klamm("topic replicate * -r 3")
     wait_for_three_voters(first)
 
     def grow() -> None:
@@ -233,7 +232,6 @@ def secured_cluster_is_restored(network: Network) -> None:
     release.start(0)
     release.wait_until_ready(0)
     assert len(release.pods[2].json("cluster brokers")) == 3
-    release.pods[0].klamm("cluster rebalance --raise 3")
     release.pods[0].klamm("backup take-over --yes")
     read = release.pods[2].klamm("consume orders --from-beginning --exit-at-end")
     assert read == "before\nafter\n", read

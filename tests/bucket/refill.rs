@@ -73,6 +73,10 @@ fn all_replicas_download_also_those_that_are_added_later() {
     write(&mut site.client, "t", 0..100);
     let (new, _home) = restored(site, &directory, &[]);
     let mut cluster = Cluster::of(new.node);
+    await_offset(&mut cluster.connect(0), "t", EARLIEST_LOCAL, 0);
+    cluster.runs(&format!(
+        "config alter --broker-defaults --add-config {RATE}=1"
+    ));
     for _ in 0..2 {
         let launch = Site::launch(&[directory.setting()], &[]);
         let joined = launch.joining(cluster.nodes[0].address()).start();
@@ -80,11 +84,6 @@ fn all_replicas_download_also_those_that_are_added_later() {
     }
     cluster.wait_for_members();
     let at = Terminal::of(cluster.bootstrap());
-    await_offset(&mut cluster.connect(0), "t", EARLIEST_LOCAL, 0);
-    at.ok(&format!(
-        "config alter --broker-defaults --add-config {RATE}=1"
-    ));
-    at.ok("topic reassign t --replicas 1,2,3");
     cluster.wait_until_in_sync("t", 3);
     at.ok("backup take-over --yes");
     write(&mut cluster.connect(0), "t", 100..105);

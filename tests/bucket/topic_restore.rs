@@ -430,3 +430,47 @@ fn the_gaps_of_a_restored_topic_are_no_loss() {
         site.node.said()
     );
 }
+
+#[test]
+fn restored_topics_get_their_replicas_when_the_cluster_grows() {
+    let directory = Directory::new();
+    let launch = || Site::launch(&[directory.setting()], &[]);
+    let mut site = Site::start(&[directory.setting()], &[]);
+    site.at.ok("topic create default deleted-default");
+    site.at.ok("topic create one deleted-one -r 1");
+    let second = launch().joining(site.node.address()).start();
+    eventually("a topic on both nodes", || {
+        (site.at.run("topic create two -r 2").code == Some(0)).then_some(())
+    });
+    for topic in ["default", "deleted-default", "one", "deleted-one"] {
+        write(&mut site.client, topic, 0..10);
+    }
+    back_up(&site.at);
+
+    let (new, _) = restored(&site.at, &directory, "");
+    drop((site.node, second));
+    new.at.ok("backup take-over --yes --accept-loss");
+    for topic in ["deleted-default", "deleted-one"] {
+        new.at.ok(&format!("topic delete {topic} --yes"));
+        new.at.ok(&format!("topic restore {topic}"));
+    }
+    new.at.ok("topic restore default --as copy");
+    new.at
+        .ok("topic restore default --as asked --replication-factor 1");
+    let mut cluster = Cluster::of(new.node);
+    for _ in 0..2 {
+        let joined = launch().joining(cluster.nodes[0].address()).start();
+        cluster.nodes.push(joined);
+    }
+    for (topic, replicas) in [
+        ("default", 3),
+        ("deleted-default", 3),
+        ("copy", 3),
+        ("two", 2),
+        ("one", 1),
+        ("deleted-one", 1),
+        ("asked", 1),
+    ] {
+        cluster.wait_until_in_sync(topic, replicas);
+    }
+}

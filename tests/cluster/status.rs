@@ -138,7 +138,8 @@ fn replica_that_a_move_adds_does_not_make_its_partition_under_replicated() {
 #[test]
 fn third_node_names_the_remedy_for_a_topic_with_one_replica() {
     let mut cluster = Cluster::start(1, &[]);
-    cluster.runs("topic create orders");
+    cluster.runs("topic create orders -r 1");
+    cluster.runs("topic create growing");
     cluster.add();
     cluster.add();
     let remedy = "1 topic has fewer than 3 replicas; 'klamm cluster rebalance --raise 3'";

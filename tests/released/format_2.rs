@@ -3,7 +3,7 @@
 
 use super::{
     elect_unclean_as_advised, klamm, lines, login, prints_the_same, reads, start, unpack,
-    wait_for_running_replicas, wait_for_upgrade,
+    wait_for_conversion, wait_for_running_replicas, wait_for_upgrade,
 };
 use crate::cli::terminal::Terminal;
 use crate::support::cluster::Cluster;
@@ -39,7 +39,7 @@ fn cluster_keeps_its_groups_and_hides_aborted_records_despite_a_wrong_index() {
 fn stopped_cluster_continues_without_the_node_that_stopped_last() {
     let dir = unpack("3c3aa91/cluster.tar.gz");
     let cluster = start(&dir, &[("2", &[]), ("3", &[])]);
-    wait_for_upgrade(&cluster);
+    wait_for_conversion(&cluster);
     wait_for_running_replicas(&cluster, "payments");
     let at = Terminal::of(cluster.bootstrap());
     at.ok_with("later\n", "produce payments --acks all");
@@ -79,7 +79,7 @@ fn killed_cluster_elects_its_leaders_when_all_nodes_are_back() {
 fn killed_cluster_without_one_node_continues_after_an_unclean_election() {
     let dir = unpack("3c3aa91/killed.tar.gz");
     let cluster = start(&dir, &[("1", &[]), ("2", &[])]);
-    wait_for_upgrade(&cluster);
+    wait_for_conversion(&cluster);
     elect_unclean_as_advised(&cluster);
     assert_has_the_orders(&cluster);
 }

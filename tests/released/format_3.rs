@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::{
     holds, klamm, lines, login, printed, prints_the_same, reads, records, start, unpack,
-    wait_for_upgrade,
+    wait_for_conversion, wait_for_upgrade,
 };
 use crate::cli::terminal::Terminal;
 use crate::support::cluster::Cluster;
@@ -120,7 +120,7 @@ fn cluster_is_converted_before_its_last_node_returns() {
         at.ok_with(&lines(numbers, 0), "produce default --acks all");
         at.ok_with("durable\n", "produce flushed --acks all");
     };
-    wait_for_upgrade(&cluster);
+    wait_for_conversion(&cluster);
     commits(20..40);
     at.ok("topic alter default --config delivery.delay.max.ms=1h");
 

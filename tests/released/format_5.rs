@@ -3,7 +3,7 @@
 
 use super::format_4::{assert_committed, bucket_url, restore, start_with_bucket};
 use super::{
-    elect_unclean_as_advised, json, lines, prints_the_same, start, unpack,
+    elect_unclean_as_advised, json, lines, prints_the_same, start, unpack, wait_for_conversion,
     wait_for_running_replicas, wait_for_upgrade,
 };
 use crate::cli::terminal::Terminal;
@@ -79,7 +79,7 @@ fn cluster_is_converted_and_transfers_a_leadership() {
 fn cluster_is_converted_without_the_node_that_never_returns() {
     let dir = unpack("90ec702/cluster.tar.gz");
     let cluster = start(&dir, &[("2", &[]), ("3", &[])]);
-    wait_for_upgrade(&cluster);
+    wait_for_conversion(&cluster);
     elect_unclean_as_advised(&cluster);
     wait_for_running_replicas(&cluster, "orders");
     assert_has_topic_and_group(&cluster, "orders");

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use flate2::read::GzDecoder;
+use klamm_base::metadata::features;
 use serde_json::Value;
 use support::cluster::Cluster;
 use support::process::{BrokerProcess, Launch};
@@ -113,13 +114,21 @@ fn wait_for_running_replicas(cluster: &Cluster, topic: &str) {
 
 /// Waits until every node has applied the highest level of `klamm.version`.
 fn wait_for_upgrade(cluster: &Cluster) {
-    let highest = klamm_base::metadata::features::supported("klamm.version").max;
+    wait_for_level(cluster, features::supported(features::KLAMM_VERSION).max);
+}
+
+/// While a node is missing, the level does not rise above that of the conversion.
+fn wait_for_conversion(cluster: &Cluster) {
+    wait_for_level(cluster, features::LOWEST_KLAMM_VERSION);
+}
+
+fn wait_for_level(cluster: &Cluster, level: i16) {
     for node in &cluster.nodes {
-        cluster.wait_for("the highest level", || {
+        cluster.wait_for(&format!("level {level}"), || {
             let features = printed(node, "cluster features");
             let mut features = features.as_array().unwrap().iter();
             let own = features.find(|row| row["feature"] == "klamm.version")?;
-            (own["finalized"] == highest).then_some(())
+            (own["finalized"] == level).then_some(())
         });
     }
 }
@@ -216,7 +225,6 @@ fn released_node_grows_to_three_and_is_then_not_needed() {
     cluster.add();
     cluster.add();
     cluster.wait_for_members();
-    reads(&cluster.nodes[0], "topic replicate * -r 3");
     let contents = json("contents.json");
     let topics = contents["records"]
         .as_object()
