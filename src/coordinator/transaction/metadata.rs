@@ -37,7 +37,7 @@ pub struct TransactionMetadata {
     pub next_producer_id: ProducerId,
     pub producer_epoch: ProducerEpoch,
     /// The epoch before the last increment that the producer itself requested. It distinguishes a
-    /// retry from a fenced producer. Not in the log.
+    /// retry from a fenced producer. The log has it from `transaction.version` 1 on.
     pub last_producer_epoch: ProducerEpoch,
     pub timeout_ms: i32,
     pub state: TransactionState,

@@ -6,14 +6,15 @@
 //! value  i16 version, then
 //!   producer_id i64 · producer_epoch i16 · timeout_ms i32 · state i8 · partitions array? of { topic string · partitions array of i32 }
 //!   · last_update_timestamp i64 · start_timestamp i64
-//!   · [1+] tagged { 0: previous_producer_id i64, 1: next_producer_id i64, 2: client_transaction_version i16 }
+//!   · [1+] tagged { 0: previous_producer_id i64, 1: next_producer_id i64, 2: client_transaction_version i16,
+//!     4: last_producer_epoch i16 }
 //! ```
 //! Version 1 is flexible (compact lengths, tagged fields). It is used from `transaction.version` 1
 //! on. A missing value is a tombstone, which deletes the transactional id. The array of partitions
-//! is null in state Empty.
+//! is null in state Empty. Tag 4 is newer than Kafka 4.4.0 (KAFKA-20357). Older brokers ignore it.
 //!
-//! Invariant: `decode(encode(record)) = record`, except `last_producer_epoch` and `deadline`, which
-//! Kafka's log does not contain either.
+//! Invariant: `decode(encode(record)) = record`, except `deadline`, and `last_producer_epoch` in
+//! version 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -159,15 +160,20 @@ fn put_tagged(out: &mut Vec<u8>, it: &TransactionMetadata) {
     let ids = [(0, it.previous_producer_id), (1, it.next_producer_id)]
         .into_iter()
         .filter(|(_, id)| *id != NO_PRODUCER_ID);
-    let version = it.client_transaction_version;
-    out.put_u8(ids.clone().count() as u8 + u8::from(version != 0));
+    let shorts = [
+        (2, it.client_transaction_version, 0),
+        (4, it.last_producer_epoch, NO_PRODUCER_EPOCH),
+    ]
+    .into_iter()
+    .filter(|(_, value, default)| value != default);
+    out.put_u8((ids.clone().count() + shorts.clone().count()) as u8);
     for (tag, id) in ids {
         out.put_slice(&[tag, 8]);
         out.put_i64(id);
     }
-    if version != 0 {
-        out.put_slice(&[2, 2]);
-        out.put_i16(version);
+    for (tag, value, _) in shorts {
+        out.put_slice(&[tag, 2]);
+        out.put_i16(value);
     }
 }
 
@@ -214,6 +220,7 @@ fn decode_value(value: &mut Reader<'_>) -> Option<TransactionMetadata> {
             0 => metadata.previous_producer_id = i64::from_be_bytes(bytes.try_into().ok()?),
             1 => metadata.next_producer_id = i64::from_be_bytes(bytes.try_into().ok()?),
             2 => metadata.client_transaction_version = i16::from_be_bytes(bytes.try_into().ok()?),
+            4 => metadata.last_producer_epoch = i16::from_be_bytes(bytes.try_into().ok()?),
             _ => {}
         }
         Some(())

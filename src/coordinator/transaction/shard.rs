@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 
-use super::config::TransactionConfig;
+use super::config::{FLEXIBLE_VALUES_SINCE, TransactionConfig};
 use super::holding::Holding;
 use super::metadata::TransactionMetadata;
 use super::record::Record;
@@ -26,7 +26,7 @@ use crate::shard::{
 };
 use crate::timers::Timers;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{LeaderEpoch, Offset, ProducerId};
+use klamm_base::ids::{LeaderEpoch, NO_PRODUCER_EPOCH, Offset, ProducerId};
 use klamm_base::time::{ExpiryClock, Mono, millis};
 
 /// The timers of a shard.
@@ -79,9 +79,12 @@ impl TransactionShard {
 
     /// Everything that survives a restart.
     pub fn durable(&self) -> BTreeMap<StrBytes, TransactionMetadata> {
-        let forgotten = klamm_base::ids::NO_PRODUCER_EPOCH;
+        let is_flexible = self.config.transaction_version >= FLEXIBLE_VALUES_SINCE;
         let durable = |it: &TransactionMetadata| TransactionMetadata {
-            last_producer_epoch: forgotten,
+            last_producer_epoch: match is_flexible {
+                true => it.last_producer_epoch,
+                false => NO_PRODUCER_EPOCH,
+            },
             deadline: None,
             ..it.clone()
         };

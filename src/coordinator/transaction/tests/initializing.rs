@@ -62,6 +62,21 @@ fn producer_continues_after_an_error_and_can_retry() {
 }
 
 #[test]
+fn new_coordinator_recognizes_the_retry_of_an_epoch_bump() {
+    for (epoch, next) in [(5, producer(7, 6)), (LAST, producer(1001, 0))] {
+        let mut world = World::new();
+        world.set("t", idle(TransactionState::Empty, 7, epoch));
+        let present = Some(producer(7, epoch));
+        assert_eq!(world.init("t", present), Ok(next));
+        world.restart();
+        assert_eq!(world.init("t", present), Ok(next), "the response was lost");
+        world.init("t", None).unwrap();
+        world.restart();
+        assert_eq!(world.init("t", present), Err(ProducerFenced));
+    }
+}
+
+#[test]
 fn an_open_transaction_is_aborted_first() {
     for (version, epochs) in [(0, [1, 2]), (1, [1, 2]), (2, [1, 2])] {
         let mut world = World::with(TransactionConfig {

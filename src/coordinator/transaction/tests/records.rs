@@ -13,6 +13,9 @@ const ONGOING_0: &str = "00000000000000000fa000070000ea60010000000200066f7264657
                          00010000018bcfe5687b0000018bcfe56801";
 const PREPARE_1: &str = "00010000000000000fa07fff0000ea600203076f726465727303000000000000000300097061796d656e7473020000000100000001\
                          8bcfe5687b0000018bcfe568010300080000000000000fa001080000000000000fa102020002";
+/// `EMPTY_1` with the tagged field of KAFKA-20357, written from its schema.
+const BUMPED_1: &str =
+    "000100000000000000050001000003e800000000000000000001ffffffffffffffff0104020000";
 const EMPTY_0: &str = "000000000000000000050000000003e800ffffffff0000000000000001ffffffffffffffff";
 const EMPTY_1: &str = "000100000000000000050000000003e800000000000000000001ffffffffffffffff00";
 
@@ -50,7 +53,13 @@ fn records_have_the_same_bytes_as_kafkas() {
         client_transaction_version: 2,
         ..ongoing()
     };
+    let bumped = TransactionMetadata {
+        producer_epoch: 1,
+        last_producer_epoch: 0,
+        ..empty()
+    };
     for (hex, value, flexible) in [
+        (BUMPED_1, bumped, true),
         (ONGOING_0, ongoing(), false),
         (PREPARE_1, prepare, true),
         (EMPTY_0, empty(), false),
@@ -113,6 +122,7 @@ fn any_metadata() -> impl Strategy<Value = TransactionMetadata> {
                 previous_producer_id: previous,
                 next_producer_id: next,
                 producer_epoch: epoch,
+                last_producer_epoch: epoch.wrapping_sub(1),
                 state,
                 partitions: names.collect(),
                 start_timestamp: started,
@@ -132,6 +142,7 @@ proptest! {
                 previous_producer_id: NO_PRODUCER_ID,
                 next_producer_id: NO_PRODUCER_ID,
                 client_transaction_version: 0,
+                last_producer_epoch: NO_PRODUCER_EPOCH,
                 ..value
             },
         };
