@@ -13,8 +13,8 @@
 //!
 //! Intended differences from Kafka:
 //! - Wrong offset deltas are corrected in all batches. Kafka corrects them only in compressed ones.
-//! - Batches with log append time are always rejected. Kafka accepts some of them without validating
-//!   their timestamps.
+//! - A topic with create time accepts a batch that is flagged with log append time, and clears the flag, as
+//!   in Kafka. The timestamps of its records are then validated and kept. Kafka validates only the header's.
 //! - Records of compressed batches must have their announced length. Kafka does not check this, and
 //!   its consumers fail on such batches.
 //! - The decompressed size is limited. Larger batches return MESSAGE_TOO_LARGE, so that producers
@@ -314,8 +314,10 @@ fn finish(
         });
     }
     let max_timestamp = append_time.unwrap_or(walked.max_timestamp);
-    if append_time.is_some() || header.max_timestamp != max_timestamp {
+    if append_time.is_some() || header.is_log_append_time() || header.max_timestamp != max_timestamp
+    {
         header.max_timestamp = max_timestamp;
+        header.attributes &= !attributes::TIMESTAMP_TYPE;
         if append_time.is_some() {
             header.attributes |= attributes::TIMESTAMP_TYPE;
         }

@@ -115,15 +115,16 @@ impl Rules<'_> {
         if self.config.cleanup_compact && record.key.is_none() {
             return Some(Fault::NoKey);
         }
-        if header.is_log_append_time() {
+        let keeps_timestamps = self.config.timestamp_type == TimestampType::CreateTime;
+        if header.is_log_append_time()
+            && (!keeps_timestamps || header.max_timestamp == NO_TIMESTAMP)
+        {
             return Some(Fault::Timestamp(
                 "Producer should not set timestamp type to LogAppendTime.".into(),
             ));
         }
-        if self.config.timestamp_type == TimestampType::CreateTime
-            && timestamp != NO_TIMESTAMP
-            && !self.in_range(timestamp)
-        {
+        let is_kept = keeps_timestamps && timestamp != NO_TIMESTAMP;
+        if is_kept && !self.in_range(timestamp) {
             let (from, to) = (
                 self.now.saturating_sub(self.config.timestamp_before_max_ms),
                 self.now.saturating_add(self.config.timestamp_after_max_ms),
@@ -135,8 +136,6 @@ impl Rules<'_> {
         if self.config.delivery_delay_max_ms == 0 {
             return None;
         }
-        let is_kept =
-            self.config.timestamp_type == TimestampType::CreateTime && timestamp != NO_TIMESTAMP;
         let timestamp = if is_kept { timestamp } else { self.now };
         delivery_time::check(&record.headers, timestamp, self.config, self.now)
             .err()

@@ -112,12 +112,34 @@ fn timestamps_outside_the_allowed_range_are_rejected() {
     assert!(check(&batch_of(Codec::None, &[0, 1 << 60]), &unlimited).is_ok());
 }
 
+fn flagged_with_log_append_time(codec: Codec, timestamps: &[TimestampMs]) -> Bytes {
+    resealed(&batch_of(codec, timestamps), |header| {
+        header.attributes |= attributes::TIMESTAMP_TYPE
+    })
+}
+
 #[test]
-fn log_append_time_from_producers_is_rejected() {
-    for timestamp_type in [TimestampType::CreateTime, TimestampType::LogAppendTime] {
-        let batch = resealed(&batch_of(Codec::None, &[NOW, NOW]), |h| {
-            h.attributes |= attributes::TIMESTAMP_TYPE
-        });
+fn topic_with_create_time_clears_the_log_append_time_flag_of_a_producer() {
+    for codec in Codec::ALL {
+        let batch = flagged_with_log_append_time(codec, &[NOW - 5, NOW - 2]);
+        let validated = check(&batch, &topic()).unwrap();
+        assert_eq!(validated.log_append_time(), NO_TIMESTAMP);
+        let (header, records) = written(&validated, 0);
+        assert!(!header.is_log_append_time());
+        assert_eq!(header.crc, builder::checksum_of(&header, validated.body()));
+        let timestamps = Vec::from_iter(records.iter().map(|it| it.timestamp));
+        assert_eq!(timestamps, [NOW - 5, NOW - 2]);
+    }
+}
+
+#[test]
+fn log_append_time_flag_is_rejected_without_a_valid_create_time() {
+    for (timestamp_type, timestamp) in [
+        (TimestampType::LogAppendTime, NOW),
+        (TimestampType::CreateTime, NO_TIMESTAMP),
+        (TimestampType::CreateTime, 2 * NOW),
+    ] {
+        let batch = flagged_with_log_append_time(Codec::None, &[timestamp; 2]);
         let refusal = refused(
             &batch,
             &TopicConfig {
