@@ -10,6 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::client::Named;
 use super::record::owned;
+use crate::group::pace::SMALL_GROUP;
 use klamm_base::events::{self, Event};
 use klamm_base::findings::{ClientName, Finding, Kind};
 use klamm_base::time::Mono;
@@ -25,8 +26,6 @@ const REPLACEMENTS: u32 = 3;
 const REPETITIONS: u32 = 10;
 /// A series of rebalances has ended after this pause, or after twice its usual one.
 const PAUSE: Duration = Duration::from_secs(60);
-/// Larger groups are compared once a second, so that their start does not take quadratic time.
-const SMALL_GROUP: usize = 64;
 /// Scripts run `klamm consume` many times in a row.
 const COMMAND: &str = "klamm-cli";
 

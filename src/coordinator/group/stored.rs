@@ -10,6 +10,7 @@ use std::fmt::Debug;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
+use super::pace::may_assign;
 use super::record::Record;
 use super::record::stored::{Fact, Schema, StoredRecord, TargetEpoch};
 use super::refusal::refuse;
@@ -95,6 +96,13 @@ impl<K: Kind> StoredGroup<K> {
         change(&mut metadata);
         *K::epoch(&mut metadata) += 1;
         self.write(records, Fact::Group(Some(metadata)));
+    }
+
+    pub fn may_assign(&self, at: &At) -> bool {
+        may_assign(
+            self.members.len(),
+            at.wall_ms - self.target.assignment_timestamp,
+        )
     }
 
     /// Stores the targets of all members, in the order of their ids.

@@ -5,7 +5,7 @@
 //! 1. find the member, or create it;
 //! 2. store its subscription;
 //! 3. raise the epoch of the group, if subscriptions or their topics have changed;
-//! 4. compute the target assignment of all members;
+//! 4. compute the target assignment of all members, unless a large group has just got one;
 //! 5. move this member towards its target.
 
 use std::borrow::Cow;
@@ -24,7 +24,7 @@ use super::heartbeat::Heartbeat;
 use super::subscribe::update;
 use super::subscriptions::{Topics, names};
 use crate::group::config::GroupConfig;
-use crate::group::pace::interval_ms;
+use crate::group::pace::{interval_ms, may_assign};
 use crate::group::reconcile::{Target, reconcile};
 use crate::group::record::Record;
 use crate::group::record::consumer::{Fact, GroupEpoch, ResolvedRegex, TargetEpoch};
@@ -66,6 +66,7 @@ pub fn beat(
         replaces,
         regexes: Cow::Borrowed(&group.regexes),
         epoch: group.epoch,
+        assignment_epoch: group.assignment_epoch,
         records: Vec::new(),
     };
     decision.replace_predecessor();
@@ -104,6 +105,7 @@ struct Decision<'a> {
     replaces: Option<StrBytes>,
     regexes: Cow<'a, BTreeMap<StrBytes, ResolvedRegex>>,
     epoch: GroupEpoch,
+    assignment_epoch: i32,
     records: Vec<Record>,
 }
 
@@ -119,6 +121,11 @@ impl Decision<'_> {
 
     fn is_assignment_due(&self) -> bool {
         self.epoch.epoch > self.group.assignment_epoch
+    }
+
+    fn may_assign(&self) -> bool {
+        let group = self.group;
+        may_assign(group.members().len(), self.at.wall_ms - group.assigned_at)
     }
 
     fn others(&self) -> impl Iterator<Item = (&StrBytes, &Member)> {
@@ -158,7 +165,7 @@ impl Decision<'_> {
         Ok(is_changed)
     }
 
-    /// Returns the subscribed topics, unless nothing has changed since they were last compared.
+    /// Returns the subscribed topics, if they were compared with the metadata.
     fn update_epoch(&mut self, is_subscription_changed: bool) -> Option<Topics> {
         let (group, metadata) = (self.group, &self.heartbeat.metadata);
         // A member must get an epoch above 0, also without topics.
@@ -171,30 +178,40 @@ impl Decision<'_> {
         if !must_compare {
             return None;
         }
+        if (is_changed || is_due) && !self.may_assign() {
+            // The heartbeat that computes the assignment compares the topics.
+            self.set_epoch(is_changed, group.epoch.metadata_hash);
+            return None;
+        }
         let others = self.others().map(|(_, other)| &other.subscription);
         let all = others.chain([&self.member.subscription]);
         let topics = Topics::of(all.flat_map(|it| names(it, &self.regexes)), metadata);
         let metadata_hash = topics.hash();
         // If an assignment is due anyway, it takes the new topics into account.
         is_changed |= metadata_hash != group.epoch.metadata_hash && !is_due;
+        self.set_epoch(is_changed, metadata_hash);
+        Some(topics)
+    }
+
+    fn set_epoch(&mut self, is_changed: bool, metadata_hash: i64) {
         self.epoch = GroupEpoch {
-            epoch: group.epoch() + i32::from(is_changed),
+            epoch: self.group.epoch() + i32::from(is_changed),
             metadata_hash,
         };
-        if self.epoch != group.epoch {
+        if self.epoch != self.group.epoch {
             self.write(Fact::Group(Some(self.epoch)));
         }
-        Some(topics)
     }
 
     /// Computes the targets of all members if they are outdated. Returns the target of this member.
     fn update_target(&mut self, topics: Option<&Topics>) -> BTreeSet<Partition> {
-        let Some(topics) = topics.filter(|_| self.is_assignment_due()) else {
+        let Some(topics) = topics.filter(|_| self.is_assignment_due() && self.may_assign()) else {
             let id = self.replaces.as_ref().unwrap_or(&self.id);
             return self.group.target(id).cloned().unwrap_or_default();
         };
         let (changed, own) = self.assign(topics);
         self.records.extend(changed);
+        self.assignment_epoch = self.epoch.epoch;
         self.write(Fact::TargetEpoch(Some(TargetEpoch {
             epoch: self.epoch.epoch,
             timestamp: self.at.wall_ms,
@@ -246,7 +263,7 @@ impl Decision<'_> {
     /// Returns the next assignment of the member.
     fn move_towards(&mut self, partitions: &BTreeSet<Partition>) -> Result<Current, ApiError> {
         let target = Target {
-            epoch: self.group.assignment_epoch.max(self.epoch.epoch),
+            epoch: self.assignment_epoch,
             partitions,
         };
         let (current, reported) = (&self.member.current, self.reported.as_ref());

@@ -100,6 +100,9 @@ impl ShareGroup {
     }
 
     fn reassign(&mut self, at: &At, records: &mut Vec<Record>, width: Width) {
+        if !self.may_assign(at) {
+            return;
+        }
         let is_outdated = self.metadata.epoch > self.target.assignment_epoch;
         let has_width = self.live.width.replace(width) == Some(width);
         if has_width && !is_outdated {

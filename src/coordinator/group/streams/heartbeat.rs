@@ -96,7 +96,8 @@ impl StreamsGroup {
         self.configure(&heartbeat.metadata);
         let is_warmed_up = self.update_progress(at, id, heartbeat);
         self.update_epoch(records, heartbeat, is_changed || is_warmed_up);
-        if self.metadata.epoch > self.target.assignment_epoch && at.now >= self.live.assign_from {
+        let is_outdated = self.metadata.epoch > self.target.assignment_epoch;
+        if is_outdated && at.now >= self.live.assign_from && self.may_assign(at) {
             let (progress, members) = (&mut self.live.progress, &self.members);
             progress.retain(|id, _| members.contains_key(id));
             let targets = assign(self, config, at.now);

@@ -24,6 +24,7 @@ use crate::group::consumer::ConsumerGroup;
 use crate::group::consumer::classic_data::{read_assignment, write_assignment};
 use crate::group::consumer::heartbeat::Heartbeat;
 use crate::group::consumer::subscriptions::Visible;
+use crate::group::pace::SMALL_GROUP;
 use crate::group::record::Record;
 use crate::group::record::consumer::{ConsumerRecord, Fact, ResolvedRegex};
 use crate::group::record::member::LEAVE;
@@ -617,4 +618,31 @@ fn rebalances_name_their_cause() {
         assert!(event.ends_with(cause), "{events:?}");
     }
     assert!(events[2].contains("member a-1 (client id"), "{events:?}");
+}
+
+#[test]
+fn large_group_is_assigned_at_most_once_a_second() {
+    let count = SMALL_GROUP + 10;
+    let mut fleet = Fleet::new(GroupConfig::default(), &[("t", count as i32)]);
+    for n in 0..count {
+        fleet.join(format!("m{n}").leak(), &["t"]);
+    }
+    let without_partition = |fleet: &mut Fleet| {
+        fleet.settle();
+        fleet.assert_exclusive();
+        fleet.world.assert_durable();
+        let consumers = fleet.consumers.values();
+        assert!(consumers.clone().all(|it| it.epoch > 0));
+        consumers.filter(|it| it.owned.is_empty()).count()
+    };
+    assert_eq!(without_partition(&mut fleet), 9);
+    assert_eq!(fleet.world.state(), format!("consumer Assigning {count}"));
+    // The next assignment also covers partitions that were added while it was postponed.
+    fleet.world.grow("t", 1);
+    assert_eq!(without_partition(&mut fleet), 9);
+    fleet.world.wait(Duration::from_secs(1));
+    assert_eq!(without_partition(&mut fleet), 0);
+    let owned = fleet.consumers.values().map(|it| it.owned.len());
+    assert_eq!(owned.sum::<usize>(), count + 1);
+    assert_eq!(fleet.world.state(), format!("consumer Stable {count}"));
 }

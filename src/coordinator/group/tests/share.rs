@@ -10,6 +10,7 @@ use super::text;
 use super::world::World;
 use crate::group::client::Client;
 use crate::group::config::GroupConfig;
+use crate::group::pace::SMALL_GROUP;
 use crate::group::record::member::Partition;
 use crate::group::request::GroupRequest;
 use crate::group::share::heartbeat::{ShareBeat, ShareHeartbeat};
@@ -247,4 +248,23 @@ fn rebalances_name_the_member_that_joined_or_expired() {
         events[1].ends_with("was removed: its session expired."),
         "{events:?}"
     );
+}
+
+#[test]
+fn large_group_is_assigned_at_most_once_a_second() {
+    let mut fleet = Fleet::new();
+    fleet.world.grow("t", 4);
+    let names = Vec::from_iter((0..SMALL_GROUP + 10).map(|n| &*format!("m{n}").leak()));
+    names.iter().for_each(|name| fleet.join(name, "t"));
+    let without_partition = |fleet: &mut Fleet| {
+        for name in names.iter().chain(&names) {
+            fleet.beat(name, || false);
+        }
+        fleet.world.assert_durable();
+        let members = fleet.members.values();
+        members.filter(|it| it.assigned.is_empty()).count()
+    };
+    assert_eq!(without_partition(&mut fleet), 10);
+    fleet.world.wait(Duration::from_secs(1));
+    assert_eq!(without_partition(&mut fleet), 0);
 }
