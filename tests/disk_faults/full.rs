@@ -9,11 +9,12 @@ use klamm_base::ErrorCode;
 
 use crate::audit::records::{ON, wait_for};
 use crate::bucket::{Directory, QUICK, assert_reads};
+use crate::cli::served::Served;
 use crate::cli::terminal::Terminal;
 use crate::disk_faults::{STORAGE, SmallDisk, assert_records, write};
 use crate::support::Client;
 use crate::support::everyday::{error, text, topic_name};
-use crate::support::process::Launch;
+use crate::support::process::{Launch, own_port};
 
 /// Writes records of 32 KiB until the broker rejects one. Returns the offset of that one.
 fn write_until_rejected(client: &mut Client, topic: &str, from: i64) -> i64 {
@@ -124,6 +125,30 @@ fn broker_continues_when_a_completely_full_disk_has_space_again() {
     assert_eq!(client.commit("group", "t", 8), None);
     assert_records(&mut client, "t", 0, count + 1);
     broker.stop();
+}
+
+#[test]
+fn secured_node_starts_on_a_full_disk() {
+    let Some(disk) = SmallDisk::mount(24 << 20) else {
+        return;
+    };
+    let (at, data) = (Terminal::without_broker(), disk.data());
+    let data = data.display();
+    let serve = format!("--secure --data {data} --listen 127.0.0.1:{}", own_port());
+    let login = format!("--command-config {data}/security/client.properties");
+    let node = Served::start(&at, &serve);
+    at.ok(&format!("topic create orders {login}"));
+    at.ok_with("one\n", &format!("produce orders {login}"));
+    disk.fill();
+    node.stop();
+    // The stop may have freed some space.
+    fs::write(disk.dir.path().join("more"), vec![0; 24 << 20]).unwrap_err();
+
+    let node = Served::start(&at, &serve);
+    assert!(node.said().contains("cannot write a new certificate"));
+    let read = at.ok(&format!("consume orders --from-beginning -e {login}"));
+    assert_eq!(read, "one\n");
+    at.ok(&format!("topic delete orders --yes {login}"));
 }
 
 #[test]

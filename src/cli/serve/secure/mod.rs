@@ -194,6 +194,9 @@ impl Security {
 
     /// Creates the directory, and a new certificate for the current names of the machine. Without a
     /// password for the administrator, it is random.
+    ///
+    /// If the certificate cannot be written, that of the last start stays in use. A node must start on a
+    /// full disk, so that topics can be deleted.
     pub(super) fn prepare(
         &self,
         config: &BrokerConfig,
@@ -217,7 +220,15 @@ impl Security {
                 true => Ok(()),
                 false => replace_file(&self.dir.join(SECRET), &secrets.to_text(), PRIVATE),
             });
-        written.map_err(failed)?;
+        if let Err(error) = written {
+            if !self.has_certificates_for(&secrets) {
+                return Err(failed(error));
+            }
+            warn!(
+                path = self.path(CERTIFICATE), %error,
+                "cannot write a new certificate, so the node uses the previous one; if the names of this machine have changed, fix the cause and restart the node"
+            );
+        }
         // Some archives keep no modes.
         for name in [SECRET, JAVA, LIBRDKAFKA] {
             private::restrict(&self.dir.join(name)).map_err(failed)?;
@@ -231,6 +242,16 @@ impl Security {
             secrets,
             password,
         })
+    }
+
+    /// Whether an earlier start has written the certificates of the authority that these secrets use.
+    fn has_certificates_for(&self, secrets: &Secrets) -> bool {
+        let is_same_issuer =
+            self.is_kept && secrets.oldest().reveal() == self.secrets.oldest().reveal();
+        is_same_issuer
+            && [AUTHORITY, CERTIFICATE]
+                .iter()
+                .all(|name| self.dir.join(name).is_file())
     }
 
     /// The authorities for clients, the current one first, and the key and certificate of this node.
