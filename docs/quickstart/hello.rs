@@ -28,8 +28,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     producer.flush(Duration::from_secs(30))?;
 
-    let consumer: BaseConsumer =
-        config(&[("group.id", "readers"), ("auto.offset.reset", "earliest")]).create()?;
+    let consumer: BaseConsumer = config(&[
+        ("group.id", "readers"),
+        ("auto.offset.reset", "earliest"),
+        // By default, librdkafka stops fetching for a second whenever its queue is full.
+        ("fetch.queue.backoff.ms", "10"),
+    ])
+    .create()?;
     consumer.subscribe(&["from-rust"])?;
     for message in consumer.iter().take(10) {
         let message = message?;
