@@ -162,6 +162,28 @@ fn decisions_by_hand_outlast_the_controller() {
 }
 
 #[test]
+fn metadata_lists_the_fenced_brokers_while_no_broker_is_alive() {
+    let mut cluster = cluster_of(&[&["process.roles=controller"], &["process.roles=broker"]]);
+    cluster.wait_for("a live broker", || {
+        (cluster.metadata_at(0, None)?.controller_id.0 == 2).then_some(())
+    });
+    cluster.nodes[1].stop();
+    let listed = cluster.wait_for("no live broker", || {
+        let response = cluster.metadata_at(0, None)?;
+        (response.controller_id.0 == -1).then_some(response.brokers)
+    });
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| it.node_id.0)), [2]);
+}
+
+#[test]
+fn metadata_lists_the_controller_while_no_broker_is_registered() {
+    let node = Launch::with(&["process.roles=controller"]).start();
+    let port = i32::from(node.address().port());
+    let listed = Cluster::of(node).metadata_at(0, None).unwrap().brokers;
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| it.port)), [port]);
+}
+
+#[test]
 fn controller_holds_no_partitions_and_broker_never_votes() {
     let (controller, broker) = (["process.roles=controller"], ["process.roles=broker"]);
     let empty = tempfile::tempdir().unwrap();

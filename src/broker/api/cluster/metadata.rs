@@ -18,6 +18,9 @@
 //! While another broker fails, a request for certain topics waits briefly for their new leaders, and
 //! the response still lists that broker (decision 0013). A broker that has lost the other nodes hides
 //! itself from the clients that it has sent away (decision 0010).
+//!
+//! Invariant: every response lists a broker. librdkafka forgets all addresses after an empty list, and
+//! never connects again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -37,6 +40,7 @@ use crate::api::isolated::{ASK_ANOTHER_NODE, Steering};
 use crate::api::partition_view::{PartitionView, ids};
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
+use crate::cluster_view::endpoints::Reachable;
 use crate::cluster_view::topics::{is_internal, is_internal_topic};
 use crate::doctor::causes::records::unknown_topic;
 use klamm_base::ErrorCode;
@@ -68,13 +72,6 @@ pub fn handle(cx: &Context, request: MetadataRequest) -> Reply<MetadataResponse>
                 .filter(|_| version < 12 || t.topic_id.is_nil()),
         )
     });
-    if version < 12
-        && topics
-            .iter()
-            .any(|t| t.name.is_none() || !t.topic_id.is_nil())
-    {
-        return Reply::Now(invalid_request(version, &topics));
-    }
     let wants_creation = version < 4 || request.allow_auto_topic_creation;
     let answer = PendingResponse {
         version,
@@ -85,6 +82,10 @@ pub fn handle(cx: &Context, request: MetadataRequest) -> Reply<MetadataResponse>
         topic_operations: request.include_topic_authorized_operations,
         hides_this_broker: steering == Steering::WithoutThisBroker,
     };
+    let lacks_name = |t: &MetadataRequestTopic| t.name.is_none() || !t.topic_id.is_nil();
+    if version < 12 && answer.topics.iter().any(lacks_name) {
+        return Reply::Now(answer.invalid_request(cx.session));
+    }
     let broker = cx.broker();
     let may_create = !all && wants_creation && broker.config().log.auto_create_topics_enable;
     let missing = if may_create {
@@ -133,21 +134,29 @@ async fn create_missing(session: &Session, names: Vec<Arc<str>>) -> Vec<(Arc<str
     failed
 }
 
-/// `MetadataRequest.getErrorResponse` for INVALID_REQUEST.
-fn invalid_request(version: i16, topics: &[MetadataRequestTopic]) -> MetadataResponse {
-    let code = ErrorCode::InvalidRequest.code();
-    let topics = topics.iter().map(|t| {
-        let name = t.name.clone().unwrap_or_default();
-        MetadataResponseTopic::default()
-            .with_error_code(code)
-            .with_name(Some(name))
-    });
-    let response = MetadataResponse::default().with_topics(topics.collect());
-    if version >= 13 {
-        response.with_error_code(code)
-    } else {
-        response
+/// The list for a cluster without a live broker, for example while all nodes stop: the fenced brokers, or else this node.
+fn addresses_to_retry(session: &Session, image: &MetadataImage) -> Vec<Reachable> {
+    let broker = &session.broker;
+    let (mut brokers, mut own) = (Vec::new(), None);
+    for (reachable, node) in broker
+        .endpoints
+        .registered(image, &session.listener, session.local)
+    {
+        if node.holds_partitions() {
+            brokers.push(reachable);
+        } else if node.id == broker.id {
+            own = Some(reachable);
+        }
     }
+    if brokers.is_empty() {
+        brokers.push(own.unwrap_or_else(|| Reachable {
+            id: broker.id,
+            host: session.local.ip().to_canonical().to_string().into(),
+            port: session.local.port().into(),
+            rack: None,
+        }));
+    }
+    brokers
 }
 
 fn report_unknown(session: &Session, topics: &[MetadataResponseTopic], wants_creation: bool) {
@@ -213,38 +222,65 @@ impl PendingResponse {
         })
     }
 
+    /// The brokers to list, and the one for administrative requests.
+    fn brokers(
+        &self,
+        session: &Session,
+        image: &MetadataImage,
+    ) -> (Vec<MetadataResponseBroker>, BrokerId) {
+        let broker = &*session.broker;
+        let stays_listed = |id| {
+            !self.topics.is_empty()
+                && broker
+                    .failovers
+                    .lock()
+                    .has_just_failed(id, broker.clock.mono())
+        };
+        let registered = broker
+            .endpoints
+            .registered(image, &session.listener, session.local);
+        let mut listed: Vec<_> = registered
+            .filter(|(_, node)| node.holds_partitions() && (!node.fenced || stays_listed(node.id)))
+            .filter(|(_, node)| !self.hides_this_broker || node.id != broker.id)
+            .map(|(reachable, _)| reachable)
+            .collect();
+        // Every broker accepts administrative requests. The client can reach this one.
+        let controller = listed
+            .iter()
+            .find(|it| it.id == broker.id)
+            .or(listed.first());
+        let controller = BrokerId(controller.map_or(NO_LEADER, |it| it.id));
+        if listed.is_empty() {
+            listed = addresses_to_retry(session, image);
+        }
+        let brokers = listed.into_iter().map(|it| {
+            MetadataResponseBroker::default()
+                .with_node_id(BrokerId(it.id))
+                .with_host(it.host)
+                .with_port(it.port)
+                .with_rack(it.rack.filter(|_| self.version >= 1))
+        });
+        (brokers.collect(), controller)
+    }
+
+    /// `MetadataRequest.getErrorResponse` for INVALID_REQUEST. Kafka lists no brokers in it.
+    fn invalid_request(&self, session: &Session) -> MetadataResponse {
+        let topics = self.topics.iter().map(|t| {
+            MetadataResponseTopic::default()
+                .with_error_code(ErrorCode::InvalidRequest.code())
+                .with_name(Some(t.name.clone().unwrap_or_default()))
+        });
+        let (brokers, _) = self.brokers(session, &session.broker.metadata.image());
+        MetadataResponse::default()
+            .with_brokers(brokers)
+            .with_topics(topics.collect())
+    }
+
     /// `failed` has the topics that could not be created, with the error.
     fn build(&self, session: &Session, failed: &HashMap<Arc<str>, ErrorCode>) -> MetadataResponse {
         let image = session.broker.metadata.image();
         let offline = session.broker.replicas.offline();
-        let Broker {
-            endpoints,
-            failovers,
-            clock,
-            ..
-        } = &*session.broker;
-        let stays_listed =
-            |id| !self.topics.is_empty() && failovers.lock().has_just_failed(id, clock.mono());
-        let registered = endpoints.registered(&image, &session.listener, session.local);
-        let listed = registered
-            .filter(|(_, node)| node.holds_partitions() && (!node.fenced || stays_listed(node.id)))
-            .filter(|(broker, _)| !self.hides_this_broker || broker.id != session.broker.id);
-        let brokers = listed.map(|(broker, _)| {
-            let response = MetadataResponseBroker::default()
-                .with_node_id(BrokerId(broker.id))
-                .with_host(broker.host)
-                .with_port(broker.port);
-            if self.version >= 1 {
-                response.with_rack(broker.rack)
-            } else {
-                response
-            }
-        });
-        let brokers: Vec<_> = brokers.collect();
-        // Every broker accepts administrative requests. The client can reach this one.
-        let is_own = |b: &&MetadataResponseBroker| b.node_id.0 == session.broker.id;
-        let controller = brokers.iter().find(is_own).or(brokers.first());
-        let controller = controller.map_or(BrokerId(NO_LEADER), |b| b.node_id);
+        let (brokers, controller) = self.brokers(session, &image);
         let topics: Vec<_> = match self.all {
             true => image
                 .topics()
