@@ -23,7 +23,6 @@ use klamm_protocol::shape::MAX_ELEMENTS;
 use crate::bad_input::attack::{Victim, header};
 use crate::protocol::support::{Random, Visit, dream, encode, versions, visit_every_request};
 use crate::support::everyday::{batch, error, fetch_request, produce_request, text, topic_name};
-use crate::support::waiting::wait_until;
 use crate::support::{Client, request_frame};
 
 /// Numbers that a decoder may take for a length or a count.
@@ -407,22 +406,15 @@ fn extreme_sizes_and_timeouts_are_harmless() {
         );
     }
     let timeouts = [-1, i32::MIN, 0];
-    for timeout in timeouts {
+    for (timeout, acks) in timeouts.into_iter().flat_map(|it| [(it, 1), (it, -1)]) {
         let request: ProduceRequest =
-            produce_request("ordinary", 0, 1, batch(&[b"v"])).with_timeout_ms(timeout);
+            produce_request("ordinary", 0, acks, batch(&[b"v"])).with_timeout_ms(timeout);
         let response = client.call(9, &request);
         let code = error(response.responses[0].partition_responses[0].error_code);
-        // Without time to wait for the disk, the result is unknown.
-        assert!(
-            matches!(code, None | Some(ErrorCode::RequestTimedOut)),
-            "timeout_ms={timeout}: {code:?}"
-        );
+        assert_eq!(code, None, "timeout_ms={timeout}, acks={acks}");
     }
-    // Readers see a record only once it is on the disk, which may be after its answer.
-    let end = victim.written() + timeouts.len() as i64;
-    wait_until("everything written can be read", || {
-        client.read_from("ordinary", 0, 0).len() as i64 == end
-    });
+    let end = victim.written() + 2 * timeouts.len() as i64;
+    assert_eq!(client.read_from("ordinary", 0, 0).len() as i64, end);
     drop(client);
     victim.still_works_after(end);
 }

@@ -16,7 +16,7 @@ use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
 
 use crate::bad_input::attack::Victim;
-use crate::support::everyday::{error, fetch_request, produce_request, text, topic_name};
+use crate::support::everyday::{batch, error, fetch_request, produce_request, text, topic_name};
 use crate::support::{Client, request_frame};
 
 fn start() -> (Victim, Client) {
@@ -83,6 +83,21 @@ fn produce_request_stops_decompressing_at_its_limit() {
     let expected = (0..1000).map(|n| (n >= 4).then_some(RequestTimedOut));
     assert!(codes.eq(expected));
     assert_eq!(client.produce("zeros", &[b"next"]), 4);
+    victim.still_works();
+}
+
+#[test]
+fn produce_response_lists_a_limited_number_of_invalid_records() {
+    let (victim, mut client) = start();
+    client.create_topic("compacted", &[("cleanup.policy", "compact")]);
+    let without_keys = batch(&[&b"v"[..]; 600]);
+    let mut request = produce_request("compacted", 0, -1, without_keys);
+    request.topic_data = vec![request.topic_data[0].clone(); 3];
+    let topics = client.call(9, &request).responses;
+    let listed = topics
+        .iter()
+        .map(|it| it.partition_responses[0].record_errors.len());
+    assert_eq!(Vec::from_iter(listed), [600, 401, 1]);
     victim.still_works();
 }
 

@@ -47,7 +47,7 @@ These rules apply to all APIs:
 const NOTES: &[(&str, &str)] = &[
     (
         "Produce",
-        "ApiVersions lists versions 0 to 2, but they close the connection, as in Kafka: old librdkafka versions compress only if they are listed (KAFKA-18659). After a retriable error, the next batches of an idempotent producer get the same error instead of OUT_OF_ORDER_SEQUENCE_NUMBER.",
+        "ApiVersions lists versions 0 to 2, but they close the connection, as in Kafka: old librdkafka versions compress only if they are listed (KAFKA-18659). After a retriable error, the next batches of an idempotent producer get the same error instead of OUT_OF_ORDER_SEQUENCE_NUMBER. With acks=1, or with one replica in sync, a write can time out while it waits for the disk, but not within 5 s.",
     ),
     (
         "Fetch",
@@ -55,7 +55,7 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "Metadata",
-        "When a request creates a topic, klamm responds when the topic is usable. Kafka responds with UNKNOWN_TOPIC_OR_PARTITION first. When a broker is killed, requests that name topics wait up to 500 ms for the new leaders.",
+        "When a request creates a topic, klamm responds when the topic is usable. Kafka responds with UNKNOWN_TOPIC_OR_PARTITION first. When a broker is killed, requests that name topics wait up to 500 ms for the new leaders. While no broker is alive, the response lists the fenced ones.",
     ),
     (
         "FindCoordinator",

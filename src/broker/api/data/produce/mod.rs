@@ -67,6 +67,11 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 const WORK_MAX_BYTES: usize = 128 << 20;
 /// What the message for an invalid record counts. It is far larger than the smallest record.
 const RECORD_ERROR_BYTES: usize = 1024;
+/// The invalid records that a response lists, besides the first one of each batch.
+const FURTHER_RECORD_ERRORS: usize = 999;
+/// Kafka acknowledges a write that needs no follower whatever its timeout. Here such a write may wait for the disk, so it
+/// gets at least this long.
+const LEAST_DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn handle(cx: &Context, request: ProduceRequest) -> Reply<ProduceResponse> {
     let acks = match request.acks {
@@ -181,6 +186,7 @@ fn write_all(
         forwarded: Vec::new(),
         failed: false,
         work_bytes: 0,
+        further_record_errors: 0,
     };
     let batches: usize = request
         .topic_data
@@ -215,6 +221,8 @@ struct Produce {
     failed: bool,
     /// See [`WORK_MAX_BYTES`].
     work_bytes: usize,
+    /// See [`FURTHER_RECORD_ERRORS`].
+    further_record_errors: usize,
 }
 
 /// The records of a request for one partition.
@@ -439,8 +447,16 @@ impl Produce {
         self.refusal_row(cx, index, refusal)
     }
 
-    fn refusal_row(&mut self, cx: &Context, index: i32, why: Refusal) -> PartitionProduceResponse {
+    fn refusal_row(
+        &mut self,
+        cx: &Context,
+        index: i32,
+        mut why: Refusal,
+    ) -> PartitionProduceResponse {
         self.failed = true;
+        why.record_errors
+            .truncate(1 + FURTHER_RECORD_ERRORS - self.further_record_errors);
+        self.further_record_errors += why.record_errors.len().saturating_sub(1);
         let mut row = PartitionProduceResponse {
             index,
             ..Default::default()
@@ -448,6 +464,25 @@ impl Produce {
         // Only versions from 8 on have fields for the details. Older clients get only the code.
         refuse(&mut row, why.code, (cx.version() >= 8).then_some(why));
         row
+    }
+
+    /// How long the appends may wait for their acknowledgement.
+    fn wait_timeout(&self, cx: &Context) -> Duration {
+        if self.timeout >= LEAST_DISK_TIMEOUT {
+            return self.timeout;
+        }
+        let image = cx.broker().metadata.image();
+        let has_followers_in_sync = |partition: &Partition| {
+            let topic = image.topic_by_id(partition.topic_id());
+            let known = topic.and_then(|it| it.partition(partition.name().partition));
+            known.is_some_and(|it| it.isr.len() > 1)
+        };
+        let mut appends = self.waiting.iter().map(|(_, append)| append);
+        if self.acks == Acks::All && appends.any(|it| has_followers_in_sync(&it.partition)) {
+            self.timeout
+        } else {
+            LEAST_DISK_TIMEOUT
+        }
     }
 
     fn respond(self, cx: &Context, mut response: ProduceResponse) -> Reply<ProduceResponse> {
@@ -468,7 +503,7 @@ impl Produce {
         if self.waiting.is_empty() {
             return Reply::Now(response);
         }
-        let (session, version, timeout) = (cx.session.clone(), cx.version(), self.timeout);
+        let (session, version, timeout) = (cx.session.clone(), cx.version(), self.wait_timeout(cx));
         let wait = AcknowledgementWait::new(self.waiting);
         Reply::Detached(Box::pin(async move {
             let is_cut_off = || session.broker.is_cut_off();
