@@ -1,7 +1,8 @@
 //! The memory of the requests of clients (decision 60).
 //!
 //! Invariants:
-//! - a request reserves all its memory at once, so no holder waits for more
+//! - a request reserves the memory for its bytes at once, and then that for its work at once. These are separate
+//!   parts, and a holder of the second waits for neither
 //! - a request that waits for other clients holds none of the memory that they need. It moves to a part of its
 //!   own, for which nothing waits
 //! - requests queue only behind those of a similar size, in the order of their arrival
@@ -18,9 +19,9 @@ use klamm_base::memory::Share;
 
 /// Requests up to this size are not counted. They fit into the buffer that every active connection has.
 pub const UNCOUNTED: usize = 16 * 1024;
-/// The largest request of each lane, and the eighths of the memory that it has. The other two eighths are
-/// for requests that wait.
-const LANES: [(usize, u64); 3] = [(256 << 10, 1), (2 << 20, 2), (usize::MAX, 3)];
+/// The largest request of each lane, and the eighths of the memory that it has. Two further eighths are
+/// for requests that wait, and one is for work.
+const LANES: [(usize, u64); 3] = [(256 << 10, 1), (2 << 20, 2), (usize::MAX, 2)];
 /// A permit stands for this many bytes, because a semaphore hands out at most `u32::MAX` at once.
 const UNIT: usize = 1024;
 
@@ -30,6 +31,11 @@ pub struct RequestMemory {
     used: AtomicUsize,
     lanes: [Lane; 3],
     waiting: Pool,
+    /// For work that fits at once. Nothing waits for this pool, so a request may keep its part for any time.
+    immediate_work: Pool,
+    /// For all other work, which takes turns.
+    queued_work: Pool,
+    work_queue: Mutex<Queue>,
     /// For the buffers that connections keep between requests.
     kept: Pool,
     /// When a request last found no room to wait.
@@ -86,6 +92,9 @@ impl RequestMemory {
             used: AtomicUsize::new(0),
             lanes: LANES.map(lane),
             waiting: Pool::new(Self::for_waiting(limit)),
+            immediate_work: Pool::new(limit / 16),
+            queued_work: Pool::new(limit / 16),
+            work_queue: Mutex::default(),
             kept: Pool::new(Share::KeptBuffers.bytes().min(limit)),
             refused_at: Mutex::default(),
         })
@@ -108,8 +117,9 @@ impl RequestMemory {
 
     /// For how long requests have queued without a break.
     pub(crate) fn full_for(&self, now: Instant) -> Duration {
-        let since = self.lanes.iter().filter_map(|lane| lane.queue.lock().since);
-        since
+        let queues = self.lanes.iter().map(|lane| &lane.queue);
+        (queues.chain([&self.work_queue]))
+            .filter_map(|queue| queue.lock().since)
             .min()
             .map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
     }
@@ -140,6 +150,34 @@ impl RequestMemory {
             newcomer = Some(lane.newcomers.take(claim.bytes).await);
         }
         self.count(claim.bytes, lane.pool.take(claim.bytes).await, newcomer)
+    }
+
+    /// The most memory that the work of one request may need. A low `queued.max.request.bytes` rejects no request.
+    pub(crate) fn largest_work(&self) -> usize {
+        (self.limit.max(Share::Requests.bytes()) / 2) as usize
+    }
+
+    /// Whether such work exceeds its pool, and is therefore done alone.
+    pub(crate) fn is_oversized_work(&self, bytes: usize) -> bool {
+        bytes > self.queued_work.units as usize * UNIT
+    }
+
+    /// Reserves memory for the work of a request, without a wait.
+    pub(crate) fn try_reserve_work(self: &Arc<Self>, bytes: usize) -> Option<Reserved> {
+        if self.is_oversized_work(bytes) {
+            return None;
+        }
+        Some(self.count(bytes, self.immediate_work.try_take(bytes)?, None))
+    }
+
+    /// Waits for memory for the work of a request. Others wait for it in turn, so the caller must not keep it for long.
+    pub(crate) async fn reserve_work(self: &Arc<Self>, bytes: usize) -> Reserved {
+        let _queued = Queued::enter(&self.work_queue);
+        self.count(bytes, self.queued_work.take(bytes).await, None)
+    }
+
+    pub(crate) fn is_work_contended(&self) -> bool {
+        self.work_queue.lock().length > 0
     }
 
     /// For a request that was handled, and keeps its bytes while its response waits.
@@ -306,14 +344,29 @@ mod tests {
                 is_proven: false,
             },
         );
-        assert_eq!((announced.len(), fill(&memory, claim(MIB)).len()), (20, 20));
+        assert_eq!((announced.len(), fill(&memory, claim(MIB)).len()), (16, 16));
     }
 
     #[test]
     fn waiting_requests_take_nothing_from_the_lanes() {
         let memory = RequestMemory::new(64 << 20);
         let waiting = Vec::from_iter(std::iter::from_fn(|| memory.keep_waiting(MIB)));
-        assert_eq!((waiting.len(), fill(&memory, claim(MIB)).len()), (16, 40));
+        assert_eq!((waiting.len(), fill(&memory, claim(MIB)).len()), (16, 32));
+    }
+
+    #[tokio::test]
+    async fn large_work_takes_turns_and_leaves_room_for_small_work_and_for_bytes() {
+        let memory = RequestMemory::new(64 << 20);
+        assert!(memory.try_reserve_work(5 * MIB).is_none());
+        let first = memory.reserve_work(30 * MIB).await;
+        assert!(!memory.is_work_contended());
+        let mut second = Box::pin(memory.reserve_work(5 * MIB));
+        assert!(poll!(&mut second).is_pending() && memory.is_work_contended());
+        let small = Vec::from_iter(std::iter::from_fn(|| memory.try_reserve_work(MIB)));
+        assert_eq!((small.len(), fill(&memory, claim(MIB)).len()), (4, 32));
+        drop((first, small));
+        drop(second.await);
+        assert_eq!(memory.free(), memory.limit());
     }
 
     #[tokio::test]

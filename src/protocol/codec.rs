@@ -28,8 +28,9 @@ pub trait ApiRequest: ApiMessage {
     const KEY: i16;
     type Response: ApiMessage;
 
-    /// Checks and reads a received body in one pass, if it qualifies for the [fast path](crate::fast_path).
-    fn read_fast(_version: i16, _body: &Bytes) -> Option<Self> {
+    /// Checks and reads a received body in one pass, if it qualifies for the [fast path](crate::fast_path) and has at
+    /// most `max_elements` in its arrays.
+    fn read_fast(_version: i16, _body: &Bytes, _max_elements: usize) -> Option<Self> {
         None
     }
 

@@ -501,7 +501,8 @@ impl Connection {
             handled = true;
             self.session.traffic().add_request();
             // A response that is not in turn waits in an outbox of its own.
-            let mut aside = (!self.answers.is_empty()).then(Outbox::default);
+            let is_in_turn = self.answers.is_empty();
+            let mut aside = (!is_in_turn).then(Outbox::default);
             let request_bytes = frame.len();
             // A request starts when the previous one has been handled.
             let begin = *started.get_or_insert_with(|| self.stopwatch.now());
@@ -511,7 +512,8 @@ impl Connection {
                 row,
                 version,
                 handled: outcome,
-            } = dispatch(&self.session, frame, memory, outbox).map_err(Closed::Refused)?;
+            } = dispatch(&self.session, frame, memory, is_in_turn, outbox)
+                .map_err(Closed::Refused)?;
             let response_bytes = outbox.len() - before;
             if let Some(successor) = self.session.successor().cloned() {
                 self.session = successor;

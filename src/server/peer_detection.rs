@@ -20,7 +20,6 @@ use crate::limit_check::LimitCheck;
 use crate::limits::Admission;
 use crate::overflow_queue::Waiting;
 use crate::stream::Stream;
-use klamm_broker::api::Handled;
 use klamm_broker::api::dispatch::dispatch;
 use klamm_broker::api::session::Session;
 use klamm_broker::api::table::API_VERSIONS;
@@ -160,12 +159,13 @@ async fn handshake(
             return Err(Closed::TooMany);
         }
         let mut outbox = Outbox::default();
-        let dispatched = dispatch(session, request, None, &mut outbox).map_err(Closed::Refused)?;
-        match dispatched.handled {
-            Handled::Done(_) => {}
-            Handled::Waiting { future, .. } => outbox = future.await.map_err(Closed::Refused)?.0,
-            Handled::Close(reason) => return Err(Closed::Refused(reason)),
-        }
+        let dispatched =
+            dispatch(session, request, None, true, &mut outbox).map_err(Closed::Refused)?;
+        let (outbox, _) = dispatched
+            .handled
+            .complete(outbox)
+            .await
+            .map_err(Closed::Refused)?;
         write(stream, outbox).await.map_err(Closed::Io)?;
     }
     Ok(())

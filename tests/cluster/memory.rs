@@ -3,12 +3,16 @@
 use std::io::Write;
 use std::net::TcpStream;
 
-use kafka_protocol::messages::ProduceRequest;
+use bytes::Bytes;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::{GroupId, OffsetCommitRequest, ProduceRequest};
 
 use crate::http::client::Http;
 use crate::support::cluster::Cluster;
-use crate::support::everyday::{batch, produce_request};
-use crate::support::node::request_frame;
+use crate::support::everyday::{batch, fetch_request, produce_request, text, topic_name};
+use crate::support::node::{decode_response, request_frame};
 use crate::support::process::Launch;
 
 const SMALL_POOL: [&str; 3] = [
@@ -110,6 +114,70 @@ fn requests_that_never_arrive_starve_no_smaller_ones_and_show_in_the_status() {
             .success()
             .then_some(())
     });
+}
+
+/// Names a partition `count` times, without records.
+fn empty_batches(count: usize) -> ProduceRequest {
+    let mut request = produce_request("orders", 0, 1, Bytes::new());
+    let batches = &mut request.topic_data[0].partition_data;
+    *batches = vec![batches[0].clone(); count];
+    request
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn small_requests_with_many_elements_take_turns() {
+    const ELEMENTS: usize = 40_000;
+    let cluster = single_node(&[&SMALL_POOL[..], &["offsets.topic.num.partitions=1"]].concat());
+    assert_eq!(cluster.connect(0).commit("g", "orders", 0), None);
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(topic_name("orders"))
+        .with_partitions(vec![OffsetCommitRequestPartition::default(); ELEMENTS]);
+    let commit = OffsetCommitRequest::default()
+        .with_group_id(GroupId(text("g")))
+        .with_topics(vec![topic]);
+    let frames = [
+        request_frame(1, 9, &empty_batches(ELEMENTS)),
+        request_frame(1, 8, &commit),
+    ];
+    let before = cluster.nodes[0].reset_peak_memory();
+    std::thread::scope(|threads| {
+        for frame in frames.iter().cycle().take(12) {
+            let mut client = cluster.connect(0);
+            threads.spawn(move || {
+                client.send_frame(frame.as_ref().unwrap()).unwrap();
+                client.receive_frame().unwrap();
+            });
+        }
+    });
+    let grown = cluster.nodes[0].peak_memory() - before;
+    assert!(grown < 64 << 20, "{grown} bytes");
+}
+
+#[test]
+fn request_behind_a_waiting_fetch_keeps_no_memory_for_its_work() {
+    let cluster = single_node(&SMALL_POOL);
+    let fetch = fetch_request("orders", 0, 0, 1000)
+        .with_min_bytes(1)
+        .with_max_wait_ms(600_000);
+    let request = empty_batches(2000);
+    let mut blocked = cluster.connect(0);
+    blocked
+        .send_frame(&request_frame(1, 11, &fetch).unwrap())
+        .unwrap();
+    blocked
+        .send_frame(&request_frame(2, 9, &request).unwrap())
+        .unwrap();
+    let response = cluster.connect(0).call(9, &request);
+    assert_eq!(response.responses[0].partition_responses.len(), 2000);
+
+    cluster.connect(0).produce("orders", &[b"ends the fetch"]);
+    blocked.receive_frame().unwrap();
+    let frame = blocked.receive_frame().unwrap();
+    assert_eq!(
+        decode_response::<ProduceRequest>(9, frame),
+        Ok((2, response))
+    );
 }
 
 #[cfg(target_os = "linux")]

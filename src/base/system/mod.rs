@@ -176,6 +176,9 @@ pub trait System: Sync {
     /// Has the allocator return blocks of several MiB to the system when they are freed, if it does not anyway.
     fn return_large_blocks_at_once(&self) {}
 
+    /// Has the allocator return the free memory of all threads to the system now.
+    fn return_free_memory(&self) {}
+
     // The network
 
     /// The addresses of all interfaces, without those that are valid on one link only.

@@ -12,9 +12,10 @@ use super::reply::Reply;
 use super::session::{Context, Session};
 use super::table::requests::*;
 use super::table::{self, Access, each_api, first};
+use super::work_memory::{self, UNCOUNTED_ELEMENTS};
 use super::{
     Answered, AnyApi, AnyResponse, Handled, Handling, Request, Served, access, changes, cluster,
-    config, data, group, handle, handle_any, is_frequent, peer, share, topic, transaction,
+    config, data, group, handle_any, handle_decoded, peer, share, topic, transaction,
 };
 use crate::doctor::causes::access::Closing::{
     ExpiredLogin, NewVersion, OldVersion, OtherProtocol, UnreadableRequest,
@@ -45,9 +46,7 @@ macro_rules! by_class {
 macro_rules! handlers {
     ($( $name:ident($request:ident) $min:literal ..= $max:literal $class:ident => $($module:ident)::+ $([advertised from $from:literal])? $([access: $access:ident])? $([needs $($needs:ident)|+])? $([slices: $each_slice:path])? $([subject: $subject:ident])? ; )*) => {
         /// By the row of the table. As a `static`, it would compile every handler into the unit tests.
-        const HANDLERS: &[Option<Handle>] = &[$(
-            if is_frequent($request::KEY) { None } else { Some(handle_any::<$request>) }
-        ),*];
+        const HANDLERS: &[Handle] = &[$(handle_any::<$request>),*];
 
         $( impl Served for $request {
             fn handle(self, context: &Context) -> Reply<Self::Response> {
@@ -81,10 +80,13 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Handles a request frame up to the end of the ordered phase. A response that is ready immediately
 /// is written to `outbox`. Returns an error if the frame has no known API or version; the
 /// connection must then be closed.
+///
+/// `is_in_turn`: no earlier request of the connection waits for its response.
 pub fn dispatch(
     session: &Arc<Session>,
     mut frame: Bytes,
     memory: Option<Reserved>,
+    is_in_turn: bool,
     outbox: &mut Outbox,
 ) -> Result<Dispatched, String> {
     if !session.login.is_free()
@@ -138,10 +140,10 @@ pub fn dispatch(
             };
             match api.key {
                 ProduceRequest::KEY => {
-                    request.run::<ProduceRequest>(handle::<ProduceRequest>, outbox)
+                    run_frequent::<ProduceRequest>(row, request, is_in_turn, outbox)
                 }
-                FetchRequest::KEY => request.run::<FetchRequest>(handle::<FetchRequest>, outbox),
-                _ => run_any(row, request, outbox),
+                FetchRequest::KEY => run_frequent::<FetchRequest>(row, request, is_in_turn, outbox),
+                _ => run_counted(row, request, is_in_turn, outbox),
             }
         }
         Ok(header) => cluster::api_versions::unsupported_version(session, &header, outbox),
@@ -154,10 +156,29 @@ pub fn dispatch(
     })
 }
 
+/// A request with few elements is read in one pass, and needs no memory for its work.
+#[inline]
+fn run_frequent<R: Served>(
+    row: usize,
+    request: Request,
+    is_in_turn: bool,
+    outbox: &mut Outbox,
+) -> Handled {
+    match R::read_fast(
+        request.header.api.version,
+        &request.body,
+        UNCOUNTED_ELEMENTS,
+    ) {
+        Some(decoded) => request.run::<R>(|cx, _| handle_decoded(cx, decoded), outbox),
+        None => run_counted(row, request, is_in_turn, outbox),
+    }
+}
+
 #[inline(never)]
-fn run_any(row: usize, request: Request, outbox: &mut Outbox) -> Handled {
-    let handle = HANDLERS[row].expect("`dispatch` runs the frequent APIs itself");
-    request.run::<AnyApi>(handle, outbox)
+fn run_counted(row: usize, request: Request, is_in_turn: bool, outbox: &mut Outbox) -> Handled {
+    work_memory::run(request, is_in_turn, outbox, move |request, outbox| {
+        request.run::<AnyApi>(HANDLERS[row], outbox)
+    })
 }
 
 /// Why a request in this version closes the connection. Names the client, because its own log shows
@@ -206,11 +227,8 @@ fn hold(session: Arc<Session>, frame: Bytes, memory: Option<Reserved>) -> Handle
             return Err("another cluster answers at the advertised address of this broker".into());
         }
         let mut outbox = Outbox::default();
-        match dispatch(&session, frame, memory, &mut outbox)?.handled {
-            Handled::Done(answered) => Ok((outbox, answered)),
-            Handled::Waiting { future, .. } => future.await,
-            Handled::Close(reason) => Err(reason),
-        }
+        let handled = dispatch(&session, frame, memory, true, &mut outbox)?.handled;
+        handled.complete(outbox).await
     });
     Handled::Waiting {
         future,

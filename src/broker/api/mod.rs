@@ -37,6 +37,7 @@ mod throttle;
 pub mod topic;
 pub mod transaction;
 mod waiting_memory;
+mod work_memory;
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -75,6 +76,17 @@ pub enum Handled {
     Close(String),
 }
 
+impl Handled {
+    /// Waits for the response. `outbox` is the one with which the request was handled.
+    pub async fn complete(self, outbox: Outbox) -> Result<(Outbox, Answered), String> {
+        match self {
+            Self::Done(answered) => Ok((outbox, answered)),
+            Self::Waiting { future, .. } => future.await,
+            Self::Close(reason) => Err(reason),
+        }
+    }
+}
+
 /// What the connection must know about a response.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Answered {
@@ -99,7 +111,7 @@ pub trait Served:
     fn each_slice(response: &Self::Response, visit: &mut dyn FnMut(&Bytes));
 }
 
-/// These APIs have their own copy of the code below. All others share one, at the price of an allocation (decision 29).
+/// The small requests of these APIs have their own copy of the code below. All others share one, at the price of an allocation (decision 29).
 const fn is_frequent(api_key: i16) -> bool {
     api_key == ProduceRequest::KEY || api_key == FetchRequest::KEY
 }
@@ -108,6 +120,11 @@ type Handling<T> = Result<(Option<Subject>, Reply<T>), CodecError>;
 
 fn handle<R: Served>(cx: &Context, body: Bytes) -> Handling<R::Response> {
     let request = klamm_protocol::decode_request::<R>(cx.header.api.version, body)?;
+    handle_decoded(cx, request)
+}
+
+#[inline]
+fn handle_decoded<R: Served>(cx: &Context, request: R) -> Handling<R::Response> {
     Ok((request.subject(), request.handle(cx)))
 }
 

@@ -31,7 +31,19 @@ impl WaitingMemory {
         is_produce: bool,
         reply: &Reply<T>,
     ) -> Self {
-        if bytes <= UNCOUNTED || matches!(reply, Reply::Detached(_)) || session.node().is_some() {
+        match reply {
+            Reply::Detached(_) => Self(None),
+            _ => Self::of_bytes(session, reserved, bytes, is_produce),
+        }
+    }
+
+    pub fn of_bytes(
+        session: &Session,
+        reserved: Option<Reserved>,
+        bytes: usize,
+        is_produce: bool,
+    ) -> Self {
+        if bytes <= UNCOUNTED || session.node().is_some() {
             return Self(None);
         }
         Self(Some(Box::new(Counted {
@@ -48,6 +60,11 @@ impl WaitingMemory {
         if matches!(reply, Reply::Detached(_)) {
             self.0 = None;
         }
+        self.leave_lane()
+    }
+
+    /// Moves the request to the memory for waiting ones. An error closes the connection.
+    pub fn leave_lane(&mut self) -> Result<(), &'static str> {
         let Some(counted) = self.0.as_mut().filter(|it| !it.has_moved) else {
             return Ok(());
         };

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use crate::shape::{MAX_ELEMENTS, USUAL_NAME_BYTES};
+use crate::shape::USUAL_NAME_BYTES;
 
 pub(super) struct Cursor<'a> {
     body: &'a Bytes,
@@ -16,12 +16,12 @@ pub(super) struct Cursor<'a> {
 
 impl<'a> Cursor<'a> {
     #[inline]
-    pub fn new(body: &'a Bytes, is_flexible: bool) -> Self {
+    pub fn new(body: &'a Bytes, is_flexible: bool, max_elements: usize) -> Self {
         Self {
             body,
             rest: body,
             is_flexible,
-            elements_left: MAX_ELEMENTS,
+            elements_left: max_elements,
         }
     }
 

@@ -8,11 +8,11 @@ use uuid::Uuid;
 
 use super::cursor::Cursor;
 
-pub(crate) fn read(version: i16, body: &Bytes) -> Option<FetchRequest> {
+pub(crate) fn read(version: i16, body: &Bytes, max_elements: usize) -> Option<FetchRequest> {
     if !(FetchRequest::VERSIONS.min..=FetchRequest::VERSIONS.max).contains(&version) {
         return None;
     }
-    let body = &mut Cursor::new(body, version >= 12);
+    let body = &mut Cursor::new(body, version >= 12, max_elements);
     let mut request = FetchRequest::default();
     if version <= 14 {
         request.replica_id = BrokerId(body.i32()?);

@@ -93,11 +93,11 @@ impl ApiRequest for ProduceRequest {
     type Response = ProduceResponse;
 
     #[inline]
-    fn read_fast(version: i16, body: &Bytes) -> Option<Self> {
+    fn read_fast(version: i16, body: &Bytes, max_elements: usize) -> Option<Self> {
         if !is_known(version) {
             return None;
         }
-        let body = &mut Cursor::new(body, version >= FLEXIBLE_SINCE);
+        let body = &mut Cursor::new(body, version >= FLEXIBLE_SINCE, max_elements);
         let mut request = Self {
             transactional_id: match body.string_length()? {
                 -1 => None,

@@ -84,14 +84,17 @@ fn compare<R: ApiRequest + PartialEq + Debug>(
     cut: usize,
 ) {
     let body = encoded(request, version);
-    assert_eq!(R::read_fast(version, &body).as_ref(), Some(request));
+    assert_eq!(
+        R::read_fast(version, &body, MAX_ELEMENTS).as_ref(),
+        Some(request)
+    );
     let mut changed = body.to_vec();
     for (at, byte) in changes {
         *at.get_mut(&mut changed) = *byte;
     }
     changed.truncate(changed.len().saturating_sub(cut));
     let mut changed = Bytes::from(changed);
-    if let Some(usual) = R::read_fast(version, &changed) {
+    if let Some(usual) = R::read_fast(version, &changed, MAX_ELEMENTS) {
         shape::check(R::KEY, version, &changed).unwrap();
         assert_eq!(usual, R::read(&mut changed, version).unwrap());
     }

@@ -25,7 +25,7 @@ use super::shape;
 /// the frame.
 #[inline]
 pub fn decode_request<R: ApiRequest>(version: i16, mut body: Bytes) -> Result<R, CodecError> {
-    if let Some(request) = R::read_fast(version, &body) {
+    if let Some(request) = R::read_fast(version, &body, shape::MAX_ELEMENTS) {
         return Ok(request);
     }
     check_sizes(R::KEY, version, &body)?;
@@ -174,8 +174,8 @@ macro_rules! implement {
             const KEY: i16 = <FetchRequest as Request>::KEY;
             type Response = FetchResponse;
 
-            fn read_fast(version: i16, body: &Bytes) -> Option<Self> {
-                crate::fast_path::fetch::read(version, body)
+            fn read_fast(version: i16, body: &Bytes, max_elements: usize) -> Option<Self> {
+                crate::fast_path::fetch::read(version, body, max_elements)
             }
         }
     };

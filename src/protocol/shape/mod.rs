@@ -51,6 +51,15 @@ pub struct Walked {
     pub elements: usize,
     /// Number of tagged fields that the version does not define.
     pub tagged_fields: usize,
+    /// Length of all strings. A name before an array counts again for each element of that array.
+    pub string_bytes: usize,
+}
+
+impl Walked {
+    /// What counts against [`MAX_ELEMENTS`].
+    pub fn weight(&self) -> usize {
+        walk::weight(self.elements, self.tagged_fields)
+    }
 }
 
 /// Why a body is rejected. Positions are offsets from the start of the body. In all these cases the

@@ -22,7 +22,8 @@ fn valid_body_is_checked_to_its_end_and_elements_are_counted() {
         Ok(Walked {
             len: body.len(),
             elements: 2,
-            tagged_fields: 0
+            tagged_fields: 0,
+            string_bytes: 2,
         })
     );
 }
@@ -34,7 +35,8 @@ fn bytes_after_the_last_field_are_ignored() {
         Ok(Walked {
             len: 0,
             elements: 0,
-            tagged_fields: 0
+            tagged_fields: 0,
+            string_bytes: 0,
         })
     );
 }
@@ -175,7 +177,8 @@ fn unknown_tagged_fields_are_skipped_and_counted() {
         Ok(Walked {
             len: 8,
             elements: 0,
-            tagged_fields: 2
+            tagged_fields: 2,
+            string_bytes: 0,
         }),
     );
 }

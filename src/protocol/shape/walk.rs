@@ -9,6 +9,10 @@ const TAGGED_FIELD_WEIGHT: usize = 4;
 /// Maximum length of a string in bytes (`MessageDataGenerator`: "string field had invalid length").
 const MAX_STRING: usize = i16::MAX as usize;
 
+pub(super) fn weight(elements: usize, tagged_fields: usize) -> usize {
+    elements + TAGGED_FIELD_WEIGHT * tagged_fields
+}
+
 pub(super) fn walk(
     layout: &Body,
     version: i16,
@@ -24,6 +28,8 @@ pub(super) fn walk(
         elements: 0,
         max_elements,
         tagged_fields: 0,
+        names: 0,
+        string_bytes: 0,
         long_names: 0,
         repeated: 0,
     };
@@ -32,6 +38,7 @@ pub(super) fn walk(
         len: walk.at(),
         elements: walk.elements,
         tagged_fields: walk.tagged_fields,
+        string_bytes: walk.string_bytes,
     })
 }
 
@@ -44,6 +51,9 @@ struct Walk<'a> {
     elements: usize,
     max_elements: usize,
     tagged_fields: usize,
+    /// The length of the strings of the enclosing structs.
+    names: usize,
+    string_bytes: usize,
     /// The bytes beyond [`USUAL_NAME_BYTES`] in the strings of the enclosing structs.
     long_names: usize,
     /// The sum of `long_names` over all elements.
@@ -57,13 +67,13 @@ impl<'a> Walk<'a> {
 
     /// Checks the fields of a struct. The recursion is as deep as the schema: at most four structs.
     fn fields(&mut self, fields: &[Field]) -> Result<(), ShapeError> {
-        let outer_names = self.long_names;
+        let outer_names = (self.names, self.long_names);
         for field in fields {
             if field.since <= self.version && self.version <= field.until && field.tag.is_none() {
                 self.field(field)?;
             }
         }
-        self.long_names = outer_names;
+        (self.names, self.long_names) = outer_names;
         if self.flexible {
             self.tagged_fields(fields)
         } else {
@@ -76,7 +86,9 @@ impl<'a> Walk<'a> {
         match field.kind {
             Kind::Fixed(size) => self.skip(size),
             Kind::String => {
-                self.long_names += self.string(nullable)?.saturating_sub(USUAL_NAME_BYTES);
+                let length = self.string(nullable)?;
+                self.names += length;
+                self.long_names += length.saturating_sub(USUAL_NAME_BYTES);
                 Ok(())
             }
             Kind::Pattern => self.string(nullable).map(drop),
@@ -122,6 +134,7 @@ impl<'a> Walk<'a> {
                 length,
             });
         }
+        self.string_bytes += length;
         self.skip_counted(length).map(|()| length)
     }
 
@@ -152,9 +165,10 @@ impl<'a> Walk<'a> {
     fn spend(&mut self, elements: usize, tagged_fields: usize) -> Result<(), ShapeError> {
         self.elements += elements;
         self.tagged_fields += tagged_fields;
-        if self.elements + TAGGED_FIELD_WEIGHT * self.tagged_fields > self.max_elements {
+        if weight(self.elements, self.tagged_fields) > self.max_elements {
             return Err(ShapeError::TooManyElements { at: self.at() });
         }
+        self.string_bytes += elements * self.names;
         self.repeated += elements * self.long_names;
         if self.repeated > MAX_REPEATED_BYTES {
             return Err(ShapeError::RepeatedNames { at: self.at() });

@@ -178,6 +178,14 @@ impl System for Native {
         }
     }
 
+    fn return_free_memory(&self) {
+        use std::ptr::null_mut;
+        // 4096 stands for all arenas (`MALLCTL_ARENAS_ALL`).
+        let name = c"arena.4096.purge".as_ptr();
+        // SAFETY: the name ends with a zero, and this command neither reads nor writes a value.
+        unsafe { tikv_jemalloc_sys::mallctl(name, null_mut(), null_mut(), null_mut(), 0) };
+    }
+
     fn usage_of(&self, pid: u32) -> io::Result<ProcessUsage> {
         processes::usage_of(pid)
     }

@@ -22,6 +22,7 @@ use crate::Broker;
 use crate::api::deduplicate::deduplicate;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
+use crate::api::work_memory::DESCRIPTION_BYTES;
 use crate::cluster_view::current_config::overrides;
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
@@ -54,7 +55,7 @@ pub fn handle(cx: &Context, request: DescribeConfigsRequest) -> Reply<DescribeCo
     let resources = deduplicate(request.resources, |r| {
         (r.resource_type, r.resource_name.clone())
     });
-    let excess = excess(&resources);
+    let excess = excess(&resources, cx.broker().request_memory.largest_work());
     let results = resources.iter().map(|asked| {
         let (kind, name) = (
             ResourceType::from_code(asked.resource_type),
@@ -92,13 +93,13 @@ pub fn handle(cx: &Context, request: DescribeConfigsRequest) -> Reply<DescribeCo
 }
 
 /// The error for a request with too many resources. Topics are described only if they exist.
-fn excess(resources: &[DescribeConfigsResource]) -> Option<ApiError> {
+fn excess(resources: &[DescribeConfigsResource], memory: usize) -> Option<ApiError> {
     use ResourceType::{Broker, BrokerLogger, ClientMetrics, Group};
     let limits = [
         ([Broker, BrokerLogger], BROKERS_MAX, "brokers"),
         (
             [Group, ClientMetrics],
-            OTHER_RESOURCES_MAX,
+            OTHER_RESOURCES_MAX.min(memory / DESCRIPTION_BYTES),
             "groups or subscriptions",
         ),
     ];

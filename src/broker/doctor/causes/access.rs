@@ -18,6 +18,8 @@ pub enum Closing {
     OtherProtocol,
     TlsHandshake,
     LargeRequest,
+    /// The work of the request needs more memory than the node allows.
+    ExpensiveRequest,
     /// The request is malformed, or has an unknown key.
     UnreadableRequest,
     OldVersion,
@@ -34,6 +36,9 @@ pub fn closed(why: Closing, cause: &str, protocol: Protocol) -> Finding {
         }
         Closing::LargeRequest => {
             "Send smaller requests, or raise socket.request.max.bytes. If the program is no Kafka client, correct its port."
+        }
+        Closing::ExpensiveRequest => {
+            "Put fewer topics, partitions or groups into each request, or give the node more memory."
         }
         Closing::UnreadableRequest => {
             "`klamm cluster api-versions` lists the requests that the broker understands."
