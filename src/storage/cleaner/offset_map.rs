@@ -2,29 +2,21 @@
 //!
 //! Of each key only a 16-byte hash is stored (XXH3 with a random seed per process; Kafka uses MD5).
 //! Two keys with the same hash would lose a record; with 2³² keys this happens in one of 10¹⁹ logs.
-//! An entry takes [`ENTRY_BYTES`] and one control byte of the table. The table is filled up to 7/8
-//! and its size is a power of two: a full map needs 28.6 bytes per key (Kafka: 26.7).
+//! The table has any number of slots, so it can use all of its memory. It is filled up to 90 %: a full
+//! map needs 26.7 bytes per key, as in Kafka. Robin Hood hashing keeps searches short at that load.
 //!
-//! Invariants: `len ≤ limit`; the table never grows, so it uses only the memory that
-//! [`OffsetMap::clear_for`] reserved, at most the given number of bytes.
+//! Invariants: the table never grows, and a table with slots has a free one. Entries between two free
+//! slots are in the order of their home slots.
 
-use hashbrown::HashTable;
 use twox_hash::XxHash3_128;
 
 use klamm_base::ids::Offset;
 
-/// Bytes per entry: hash and offset.
-pub const ENTRY_BYTES: usize = 24;
-/// Bytes per entry including the table's control byte.
-const BUCKET_BYTES: usize = ENTRY_BYTES + 1;
-
-#[derive(Clone, Copy, Debug)]
-struct Entry {
-    hash: [u64; 2],
-    offset: Offset,
-}
-
-const _: () = assert!(size_of::<Entry>() == ENTRY_BYTES);
+type Hash = [u64; 2];
+/// The hash and the offset plus one. An array of integers, because the allocator then provides a free
+/// table without touching its pages.
+type Slot = [u64; 3];
+const FREE: Slot = [0; 3];
 
 /// The map is full, and the key was not added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,8 +24,10 @@ pub struct Full;
 
 /// The latest offset of each key; see the module.
 pub struct OffsetMap {
-    table: HashTable<Entry>,
+    slots: Vec<Slot>,
+    len: usize,
     seed: u64,
+    /// How many keys fit into the permitted memory. The table may be smaller.
     limit: usize,
     latest_offset: Offset,
 }
@@ -42,7 +36,8 @@ impl OffsetMap {
     /// An empty map that uses no memory yet.
     pub fn new(seed: u64) -> Self {
         Self {
-            table: HashTable::new(),
+            slots: Vec::new(),
+            len: 0,
             seed,
             limit: 0,
             latest_offset: -1,
@@ -51,44 +46,70 @@ impl OffsetMap {
 
     /// Clears the map and reserves memory for `keys` keys, limited to `bytes` bytes.
     pub fn clear_for(&mut self, keys: u64, bytes: u64) {
-        let limit = limit_of(bytes);
-        let wanted = usize::try_from(keys).unwrap_or(usize::MAX).min(limit);
-        self.table.clear();
-        if self.table.capacity() < wanted
-            || self.table.capacity() / 4 > wanted
-            || self.table.capacity() > limit
-        {
-            self.table = HashTable::new();
-            self.table.reserve(wanted, |entry| entry.hash[0]);
-        }
-        self.limit = limit;
-        self.latest_offset = -1;
+        let most = bytes / size_of::<Slot>() as u64;
+        let wanted = keys.saturating_add(keys / 4 + 2);
+        // Frees the old table first.
+        *self = Self::new(self.seed);
+        self.slots = vec![FREE; wanted.min(most) as usize];
+        self.limit = capacity_of(most as usize);
     }
 
     /// Sets the offset of a key.
     pub fn put(&mut self, key: &[u8], offset: Offset) -> Result<(), Full> {
+        debug_assert!(offset >= 0);
         let hash = self.hash(key);
-        if let Some(entry) = self.table.find_mut(hash[0], |entry| entry.hash == hash) {
-            entry.offset = offset;
-            return Ok(());
+        let mut entry = [hash[0], hash[1], offset as u64 + 1];
+        match self.search(hash) {
+            Ok(at) => self.slots[at] = entry,
+            Err(_) if self.len == capacity_of(self.slots.len()) => return Err(Full),
+            Err(mut at) => {
+                while entry != FREE {
+                    std::mem::swap(&mut entry, &mut self.slots[at]);
+                    at = self.after(at);
+                }
+                self.len += 1;
+            }
         }
-        if self.table.len() >= self.limit || self.table.len() == self.table.capacity() {
-            return Err(Full);
-        }
-        self.table
-            .insert_unique(hash[0], Entry { hash, offset }, |entry| entry.hash[0]);
         Ok(())
     }
 
     /// The latest offset of a key.
     pub fn get(&self, key: &[u8]) -> Option<Offset> {
-        let hash = self.hash(key);
-        self.table
-            .find(hash[0], |entry| entry.hash == hash)
-            .map(|entry| entry.offset)
+        let at = self.search(self.hash(key)).ok()?;
+        Some((self.slots[at][2] - 1) as Offset)
     }
 
-    fn hash(&self, key: &[u8]) -> [u64; 2] {
+    /// The slot with this hash, or the slot at which to insert it.
+    fn search(&self, hash: Hash) -> Result<usize, usize> {
+        let (mut at, mut distance) = (self.home(hash[0]), 0);
+        while let Some(&[first, second, 1..=u64::MAX]) = self.slots.get(at) {
+            if [first, second] == hash {
+                return Ok(at);
+            }
+            let home = self.home(first);
+            let wrapped = if at < home { self.slots.len() } else { 0 };
+            if at + wrapped - home < distance {
+                break;
+            }
+            (at, distance) = (self.after(at), distance + 1);
+        }
+        Err(at)
+    }
+
+    /// The slot at which the search for a hash starts.
+    fn home(&self, hash: u64) -> usize {
+        ((u128::from(hash) * self.slots.len() as u128) >> 64) as usize
+    }
+
+    fn after(&self, at: usize) -> usize {
+        if at + 1 == self.slots.len() {
+            0
+        } else {
+            at + 1
+        }
+    }
+
+    fn hash(&self, key: &[u8]) -> Hash {
         let hash = XxHash3_128::oneshot_with_seed(self.seed, key);
         [hash as u64, (hash >> 64) as u64]
     }
@@ -103,11 +124,11 @@ impl OffsetMap {
     }
 
     pub fn len(&self) -> usize {
-        self.table.len()
+        self.len
     }
 
     pub fn is_empty(&self) -> bool {
-        self.table.is_empty()
+        self.len == 0
     }
 
     /// Used share of the map's capacity, from 0 to 1.
@@ -121,24 +142,13 @@ impl OffsetMap {
 
     /// Bytes used by the table.
     pub fn memory(&self) -> usize {
-        self.table.allocation_size()
+        size_of_val(&*self.slots)
     }
 }
 
-/// How many keys fit into `bytes` bytes.
-fn limit_of(bytes: u64) -> usize {
-    // The table has an additional group of control bytes at its end and rounds up for alignment.
-    let buckets = usize::try_from(bytes)
-        .unwrap_or(usize::MAX)
-        .saturating_sub(64)
-        / BUCKET_BYTES;
-    // Table sizes are powers of two.
-    let buckets = if buckets == 0 {
-        0
-    } else {
-        1 << buckets.ilog2()
-    };
-    if buckets < 8 { 0 } else { buckets / 8 * 7 }
+/// How many keys fit into this many slots.
+fn capacity_of(slots: usize) -> usize {
+    slots - slots.div_ceil(10)
 }
 
 #[cfg(test)]
@@ -151,7 +161,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn get_returns_the_latest_offset_until_the_map_is_full(keys in prop::collection::vec(0u16..600, 0..2000), bytes in 300u64..20_000) {
+        fn get_returns_the_latest_offset_until_the_map_is_full(keys in prop::collection::vec(0u16..600, 0..2000), bytes in 48u64..20_000) {
             let mut map = OffsetMap::new(7);
             map.clear_for(u64::MAX, bytes);
             let (mut model, mut full) = (HashMap::new(), false);
@@ -175,20 +185,24 @@ mod tests {
     }
 
     #[test]
-    fn memory_per_key_is_below_29_bytes_and_small_logs_use_little() {
+    fn default_buffer_holds_five_million_keys() {
         let mut map = OffsetMap::new(1);
-        map.clear_for(u64::MAX, 16 << 20);
-        let mut keys = 0u64;
-        while map.put(&keys.to_be_bytes(), keys as Offset).is_ok() {
-            keys += 1;
+        map.clear_for(u64::MAX, 128 << 20);
+        assert_eq!(capacity_of(map.slots.len()), 5_033_164);
+    }
+
+    #[test]
+    fn memory_per_key_is_below_27_bytes_and_small_logs_use_little() {
+        let mut map = OffsetMap::new(1);
+        for bytes in [1 << 20, 1_100_000, 1_500_000] {
+            map.clear_for(u64::MAX, bytes);
+            let mut keys = 0u64;
+            while map.put(&keys.to_be_bytes(), keys as Offset).is_ok() {
+                keys += 1;
+            }
+            assert!(bytes < 27 * keys, "{keys} keys in {bytes} bytes");
+            assert!(map.memory() as u64 <= bytes);
         }
-        assert_eq!(keys, 458_752);
-        assert!(
-            map.memory() as f64 / (keys as f64) < 28.7,
-            "{}",
-            map.memory()
-        );
-        assert!(map.memory() < 16 << 20);
         map.clear_for(1000, 16 << 20);
         assert!(
             map.is_empty() && map.memory() < 64 << 10,

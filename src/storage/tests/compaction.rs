@@ -549,7 +549,7 @@ fn only_stable_and_durable_records_are_compacted() {
 fn full_offset_map_needs_several_rounds() {
     let mut log = Compacted::new(compacted_config());
     // Memory for 14 keys.
-    let bytes = 64 + 16 * 25;
+    let bytes = 16 * 24;
     log.cleaner.set_config(CleanerConfig {
         dedupe_buffer_size: bytes,
         ..cleaner_config()
