@@ -6,6 +6,7 @@ use crate::support;
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
 use klamm_base::ErrorCode;
@@ -70,11 +71,9 @@ fn records_cut_off_from_outside_fail_their_reads_and_nothing_else() {
     assert!(told.contains("503") && told.contains("cut-0"), "{told}");
 }
 
-/// The response waits in the broker while the client does not read. The kernel hits the missing
-/// pages only when it sends them.
-#[test]
-fn records_lost_while_they_are_sent_end_the_connection_and_the_next_fetch_has_the_error() {
-    let node = TestNode::start(&[]);
+/// Fetches 1,920 records of a new topic `t`, and reads only the length of the response. The rest waits in the
+/// broker. Also returns the segment file.
+fn unread_response(node: &TestNode) -> (TcpStream, usize, File) {
     let mut client = node.connect();
     client.create_topic("t", &[]);
     let records: Vec<Vec<u8>> = (0..60).map(value).collect();
@@ -93,7 +92,34 @@ fn records_lost_while_they_are_sent_end_the_connection_and_the_next_fetch_has_th
     let length = u32::from_be_bytes(length) as usize;
     assert!(length > 25 << 20, "more than sockets hold: {length}");
     let log = node.node().data_dirs()[0].join("t-0/00000000000000000000.log");
-    let log = File::options().write(true).open(log).unwrap();
+    (slow, length, File::options().write(true).open(log).unwrap())
+}
+
+#[test]
+fn records_damaged_while_their_response_waits_are_not_sent() {
+    let node = TestNode::start(&[]);
+    let (mut slow, length, log) = unread_response(&node);
+    let mut client = node.connect();
+    log.write_all_at(b"damaged", log.metadata().unwrap().len() - 100)
+        .unwrap();
+    // After this empty fetch, the response has waited long enough to be verified again.
+    let at_end = fetch_request("t", 0, 1920, 1).with_min_bytes(1);
+    client.call(11, &at_end.with_max_wait_ms(150));
+    let mut rest = Vec::new();
+    let _ = Read::by_ref(&mut slow)
+        .take(length as u64)
+        .read_to_end(&mut rest);
+    assert!(rest.len() < length - 100, "the damaged bytes were sent");
+    let failed = client.try_fetch("t", 0, 1900, 1 << 20).err();
+    assert_eq!(failed, Some(ErrorCode::CorruptMessage));
+}
+
+/// The kernel hits the missing pages only when it sends them.
+#[test]
+fn records_lost_while_they_are_sent_end_the_connection_and_the_next_fetch_has_the_error() {
+    let node = TestNode::start(&[]);
+    let (mut slow, length, log) = unread_response(&node);
+    let mut client = node.connect();
     log.set_len(1 << 20).unwrap();
     let mut rest = Vec::new();
     let _ = slow.read_to_end(&mut rest);

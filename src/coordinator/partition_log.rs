@@ -97,7 +97,7 @@ impl CoordinatorLog for PartitionLog {
             }
             error.code()
         };
-        let mut plan = plan.map_err(failed)?;
+        let mut plan = plan.map_err(failed)?.without_checksums();
         plan.load().map_err(failed)?;
         let mapped = plan.finish().map_err(failed)?.records;
         // Decodes records from a copy, so that a disk error cannot change checked bytes.

@@ -21,6 +21,8 @@ use bytes::buf::UninitSlice;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::buf::ByteBufMut;
 
+use crate::record::batches::batches;
+
 /// Record slices shorter than this are copied into the buffer.
 pub const COPY_BELOW: usize = 8 * 1024;
 /// Bytes of such copies in one outbox.
@@ -30,10 +32,27 @@ const SHORTEST_PART: usize = 128;
 /// Enough for several small responses. An empty buffer would grow with almost every field.
 const FIRST_CAPACITY: usize = 512;
 
+struct Part {
+    bytes: Bytes,
+    /// An announced slice, which consists of record batches.
+    has_batches: bool,
+}
+
+impl Part {
+    fn fields(bytes: BytesMut) -> Self {
+        Self {
+            bytes: bytes.freeze(),
+            has_batches: false,
+        }
+    }
+}
+
 #[derive(Default)]
 pub struct Outbox {
     /// Complete parts, in order. They precede `tail`.
-    parts: VecDeque<Bytes>,
+    parts: VecDeque<Part>,
+    /// Bytes of the first part that are written.
+    front_written: usize,
     /// Bytes after the last part. While a frame is encoded: all its small fields, without the
     /// slices in `inserts`.
     tail: BytesMut,
@@ -60,10 +79,10 @@ impl Outbox {
     /// About how many bytes of memory it keeps, without the slices.
     pub fn memory(&self) -> usize {
         let handles = self.parts.capacity() + self.inserts.capacity() + self.expected.capacity();
-        self.cut_buffer.max(self.tail.capacity()) + handles * size_of::<Bytes>()
+        self.cut_buffer.max(self.tail.capacity()) + handles * size_of::<Part>()
     }
 
-    /// Announces a slice that the next response contains. Slices must be announced in the order in
+    /// Announces a slice of record batches that the next response contains. Slices must be announced in the order in
     /// which they are encoded.
     #[inline]
     pub fn expect(&mut self, slice: &Bytes) {
@@ -121,17 +140,21 @@ impl Outbox {
     fn cut_at_inserts(&mut self) {
         let mut cut = 0;
         for (at, slice) in self.inserts.drain(..) {
-            let before = self.tail.split_to(at - cut).freeze();
+            let before = self.tail.split_to(at - cut);
             cut = at;
             if !before.is_empty() {
-                self.parts.push_back(before);
+                self.parts.push_back(Part::fields(before));
             }
-            self.parts.push_back(slice);
+            self.parts.push_back(Part {
+                bytes: slice,
+                has_batches: true,
+            });
         }
     }
 
-    /// Moves everything from `other` to the end.
+    /// Moves everything from `other` to the end. Nothing of `other` may be written yet.
     pub fn append(&mut self, mut other: Outbox) {
+        debug_assert_eq!(other.front_written, 0);
         if self.is_empty() {
             *self = other;
             return;
@@ -142,7 +165,7 @@ impl Outbox {
             return;
         }
         if !self.tail.is_empty() {
-            self.parts.push_back(self.tail.split().freeze());
+            self.parts.push_back(Part::fields(self.tail.split()));
         }
         self.cut_buffer = self.cut_buffer.max(other.cut_buffer);
         self.parts.append(&mut other.parts);
@@ -154,7 +177,8 @@ impl Outbox {
     pub fn fill<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
         let mut filled = 0;
         for part in self.parts.iter().take(slices.len()) {
-            slices[filled] = IoSlice::new(part);
+            let written = if filled == 0 { self.front_written } else { 0 };
+            slices[filled] = IoSlice::new(&part.bytes[written..]);
             filled += 1;
         }
         if filled < slices.len() && filled == self.parts.len() && !self.tail.is_empty() {
@@ -168,7 +192,7 @@ impl Outbox {
     pub fn written(&mut self, mut n: usize) {
         self.queued -= n;
         while n > 0 {
-            let Some(front) = self.parts.front_mut() else {
+            let Some(front) = self.parts.front() else {
                 if n == self.tail.len() {
                     self.tail.clear();
                 } else {
@@ -176,12 +200,52 @@ impl Outbox {
                 }
                 return;
             };
-            if n < front.len() {
-                front.advance(n);
+            let left = front.bytes.len() - self.front_written;
+            if n < left {
+                self.front_written += n;
                 return;
             }
-            n -= front.len();
+            n -= left;
+            self.front_written = 0;
             self.parts.pop_front();
+        }
+    }
+
+    /// Whether slices of segments are queued.
+    pub fn has_slices(&self) -> bool {
+        self.parts.iter().any(|part| part.has_batches)
+    }
+
+    /// Verifies the checksums of the batches that overlap the next `len` bytes to write. Returns how
+    /// many bytes may be written then, or `None` if a batch is damaged.
+    pub fn verify_next(&mut self, len: usize) -> Option<usize> {
+        self.drop_written_batches();
+        // Positions count from the start of the first part.
+        let (mut verified, wanted) = (0, self.front_written + len);
+        for part in &self.parts {
+            let end = verified + part.bytes.len();
+            if part.has_batches {
+                for batch in batches(&part.bytes) {
+                    let batch = batch.ok().filter(|it| it.verify_checksum().is_ok())?;
+                    verified += batch.bytes().len();
+                    if verified >= wanted {
+                        return Some(verified - self.front_written);
+                    }
+                }
+            }
+            // Clients ignore an incomplete batch at the end.
+            verified = end;
+        }
+        Some(self.queued)
+    }
+
+    fn drop_written_batches(&mut self) {
+        if let Some(front) = self.parts.front_mut().filter(|it| it.has_batches) {
+            let mut written = batches(&front.bytes[..self.front_written]);
+            written.by_ref().for_each(drop);
+            let len = written.position();
+            front.bytes.advance(len);
+            self.front_written -= len;
         }
     }
 
@@ -237,6 +301,8 @@ impl ByteBufMut for Outbox {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::builder::BatchBuilder;
+    use crate::record::compression::Codec;
 
     fn contents(outbox: &mut Outbox, step: usize) -> Vec<u8> {
         let mut all = Vec::new();
@@ -274,7 +340,7 @@ mod tests {
             let mut outbox = Outbox::default();
             frame(&mut outbox, &[1, 2], &large);
             frame(&mut outbox, &[3], &small);
-            assert_eq!(outbox.parts[1].as_ptr(), large.as_ptr(), "not copied");
+            assert_eq!(outbox.parts[1].bytes.as_ptr(), large.as_ptr(), "not copied");
             let mut expected = ((large.len() + 3) as i32).to_be_bytes().to_vec();
             expected.extend([1, 2]);
             expected.extend(&large);
@@ -286,6 +352,30 @@ mod tests {
             assert_eq!(outbox.len(), expected.len());
             assert_eq!(contents(&mut outbox, step), expected);
         }
+    }
+
+    #[test]
+    fn only_the_batches_that_overlap_the_next_bytes_are_verified() {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.push_plain(5, None, Some(&[7; COPY_BELOW]));
+        let intact = builder.build();
+        let size = intact.len();
+        let with_damage_in = |batch: usize| {
+            let (mut records, mut outbox) = (intact.repeat(3), Outbox::default());
+            records[batch * size + 100] ^= 1;
+            frame(&mut outbox, &[], &records.into());
+            // The length of the frame, one batch, and the damaged byte of the next one.
+            outbox.written(4 + size + 200);
+            outbox
+        };
+        let mut outbox = with_damage_in(0);
+        assert_eq!(outbox.verify_next(1), Some(size - 200));
+        assert_eq!(outbox.verify_next(3 * size), Some(outbox.len()));
+        let rest = [&intact[200..], &intact, &[9]].concat();
+        assert_eq!(contents(&mut outbox, 999), rest);
+        assert_eq!(with_damage_in(1).verify_next(1), None);
+        assert_eq!(with_damage_in(2).verify_next(1), Some(size - 200));
+        assert_eq!(with_damage_in(2).verify_next(size), None);
     }
 
     #[test]
@@ -336,6 +426,7 @@ mod tests {
         let own = outbox
             .parts
             .iter()
+            .map(|it| &it.bytes)
             .filter(|it| !records.as_ptr_range().contains(&it.as_ptr()));
         assert!(
             own.map(Bytes::len).sum::<usize>() + outbox.tail.len() < COPIED_AT_MOST + COPY_BELOW

@@ -42,12 +42,17 @@ pub enum PartitionFetch {
 }
 
 impl PartitionFetch {
-    /// Bytes of records. For records that are not in memory, an upper bound.
+    /// Bytes of records. An upper bound until they are taken.
     pub fn len(&self) -> usize {
         match self {
             PartitionFetch::Read(read) => read.len,
             PartitionFetch::Failed(_) => 0,
         }
+    }
+
+    /// What counts for the limits of the fetch. As in Kafka, that includes an incomplete last batch.
+    fn planned_len(&self) -> usize {
+        self.as_read().map_or(0, |read| read.len + read.left_out)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -80,20 +85,15 @@ impl PartitionFetch {
     }
 
     pub fn is_cold(&self) -> bool {
-        matches!(self, PartitionFetch::Read(read) if read.plan.is_some())
+        matches!(self, PartitionFetch::Read(read) if read.plan.is_some() && read.is_cold)
     }
 
-    /// Loads the records into memory and takes them. Blocks on the disk.
+    /// Verifies and takes the records. Blocks on the disk if they are [cold](Self::is_cold).
     pub fn load(self, isolation: Isolation) -> Self {
         let PartitionFetch::Read(mut read) = self else {
             return self;
         };
-        let Some(mut plan) = read.plan.take() else {
-            return PartitionFetch::Read(read);
-        };
-        let offset = Some(plan.offset());
-        if let Err(error) = plan.load().and_then(|()| read.take(&mut plan, isolation)) {
-            let code = read.partition.read_failed(&error, offset);
+        if let Err(code) = read.take(isolation) {
             if read.leader.is_none() {
                 return PartitionFetch::Failed(code);
             }
@@ -107,6 +107,9 @@ impl PartitionFetch {
 
 /// Reads all partitions of the plan within the limits. Never waits for the disk. Without a `route`,
 /// only a leader serves. `signal` is raised when records from the bucket have arrived.
+///
+/// A result may have only the length of its records, so that a fetch which waits for more does not
+/// verify them again and again. [`load`] or [`take`] adds them.
 pub fn read(
     replicas: &ReplicaManager,
     plan: &FetchPlan,
@@ -115,6 +118,7 @@ pub fn read(
     signal: Option<&Arc<Signal>>,
 ) -> Vec<PartitionFetch> {
     let mut left = limits.max_bytes;
+    let mut missing = limits.min_bytes;
     let mut first = true;
     // Larger responses of a few consumers would evict each other before they are sent.
     let mut cold_left = limits.min_bytes.max(Share::ReadAhead.bytes() as usize / 2);
@@ -136,15 +140,20 @@ pub fn read(
             None => partition.read(&request),
         };
         let read = read.and_then(|read| add_uploaded(replicas, read, request, signal));
-        let fetched = read.map_or_else(PartitionFetch::Failed, |mut read| {
-            if read.plan.take_if(|_| cold_left == 0).is_some() {
-                read.len = 0;
-            } else if read.plan.is_some() {
+        let mut fetched = read.map_or_else(PartitionFetch::Failed, |mut read| {
+            if read.is_cold && cold_left == 0 {
+                (read.plan, read.len) = (None, 0);
+            } else if read.is_cold {
                 cold_left = cold_left.saturating_sub(read.len);
             }
             PartitionFetch::Read(Box::new(read))
         });
-        left = left.saturating_sub(fetched.len());
+        // The fetch will not wait. A partition that fails here leaves its room to the others.
+        if fetched.len() >= missing && !fetched.is_cold() {
+            fetched = fetched.load(limits.isolation);
+        }
+        left = left.saturating_sub(fetched.planned_len());
+        missing = missing.saturating_sub(fetched.planned_len());
         first &= fetched.is_empty();
         fetched
     };
@@ -180,7 +189,7 @@ fn add_uploaded(
 
 /// Whether the fetch can respond now with these results.
 pub fn is_enough(plan: &FetchPlan, fetched: &[PartitionFetch], limits: FetchLimits) -> bool {
-    let bytes: usize = fetched.iter().map(PartitionFetch::len).sum();
+    let bytes: usize = fetched.iter().map(PartitionFetch::planned_len).sum();
     bytes >= limits.min_bytes
         || fetched.iter().any(PartitionFetch::is_urgent)
         || (!plan.has_idle && fetched.iter().all(PartitionFetch::is_full))
@@ -224,15 +233,21 @@ pub async fn wait(
     }
 }
 
-/// Loads records that are not in memory, on the pool for blocking work, so that other connections
-/// do not wait for the disk.
+/// Verifies and takes the records of all results. Blocks on the disk unless they are
+/// [resident](is_resident).
+pub fn take(fetched: Vec<PartitionFetch>, isolation: Isolation) -> Vec<PartitionFetch> {
+    fetched.into_iter().map(|it| it.load(isolation)).collect()
+}
+
+/// Like [`take`], but on the pool for blocking work if records are not in memory, so that other
+/// connections do not wait for the disk.
 pub async fn load(
     replicas: &ReplicaManager,
     fetched: Vec<PartitionFetch>,
     isolation: Isolation,
 ) -> Vec<PartitionFetch> {
     if is_resident(&fetched) {
-        return fetched;
+        return take(fetched, isolation);
     }
     let queue = {
         let cold = fetched
@@ -243,13 +258,7 @@ pub async fn load(
             .disk_queues
             .of(DiskWork::Read, cold.map(|it| it.partition.disk()))
     };
-    let load = move || {
-        fetched
-            .into_iter()
-            .map(|fetch| fetch.load(isolation))
-            .collect()
-    };
-    queue.run(load).await
+    queue.run(move || take(fetched, isolation)).await
 }
 
 /// Reads whole batches of one partition from `offset` on, from the disk if necessary. Like [`read`], it
@@ -270,9 +279,9 @@ pub async fn read_one(
         last_fetched_epoch: -1,
         isolation,
     };
-    let read = add_uploaded(replicas, partition.read(&request)?, request, signal)?;
-    if read.plan.is_none() {
-        return Ok(read);
+    let mut read = add_uploaded(replicas, partition.read(&request)?, request, signal)?;
+    if !read.is_cold {
+        return read.take(isolation).map(|()| read);
     }
     match load(
         replicas,

@@ -43,7 +43,7 @@ pub enum Closed {
 /// Closes a connection whose response cannot be sent completely. The client fetches again, and the
 /// response to that contains the error.
 pub(super) fn unreadable() -> io::Error {
-    let reason = "the disk cannot read records that were being sent";
+    let reason = "records that were being sent are damaged, or the disk cannot read them";
     error!("{reason}; closing the connection, the client's next fetch returns the error");
     io::Error::other(reason)
 }

@@ -40,7 +40,7 @@ use crate::stream::Stream;
 use crate::write_budget::WriteBudget;
 use klamm_base::disk;
 use klamm_base::metrics::Exchange;
-use klamm_base::tasks::ThreadHandle;
+use klamm_base::tasks::{ThreadHandle, step_aside};
 use klamm_broker::api::dispatch::{Dispatched, dispatch};
 use klamm_broker::api::reply::Pending;
 use klamm_broker::api::session::Session;
@@ -59,6 +59,8 @@ const WRITE_PARTS: usize = 64;
 
 /// The records of a response that has waited this long may have left the page cache.
 const MAY_BE_EVICTED: Duration = Duration::from_millis(100);
+/// Bytes of such a response that are verified again in one step.
+const VERIFIED_AT_ONCE: usize = 1 << 20;
 
 /// A client that takes no byte of a response for this long has stopped reading.
 const STOPPED_AFTER: Duration = Duration::from_secs(5);
@@ -121,6 +123,9 @@ pub struct Connection {
     stopwatch: Stopwatch,
     /// Time of the last received bytes, by the stopwatch.
     last_read: u64,
+    /// The next bytes of the outbox that [`Self::verify_again`] has verified, and when, by the stopwatch.
+    verified_len: usize,
+    verified_at: u64,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
     stopping: bool,
     write_budget: WriteBudget,
@@ -157,6 +162,8 @@ impl Connection {
             last_active: now,
             stopwatch: Stopwatch(now),
             last_read: 0,
+            verified_len: 0,
+            verified_at: 0,
             stop: Box::pin(shared.stop.clone().cancelled_owned()),
             stopping: false,
             write_budget: WriteBudget::default(),
@@ -376,25 +383,23 @@ impl Connection {
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.outbox.is_empty() {
             ready!(self.write_budget.poll(cx));
+            let verified = self.verify_again()?;
             let mut parts = [IoSlice::new(&[]); WRITE_PARTS];
             let filled = self.outbox.fill(&mut parts);
             let parts = &parts[..filled];
-            if self
-                .unsent
-                .first()
-                .is_some_and(|it| self.stopwatch.since(it.since) >= MAY_BE_EVICTED)
-            {
-                disk::reload_evicted(parts);
-            }
             if parts.iter().any(|part| disk::is_lost(part)) {
                 return Poll::Ready(Err(unreadable()));
             }
-            let limit = self.write_budget.write_limit(self.outbox.len());
+            let limit = self
+                .write_budget
+                .write_limit(self.outbox.len())
+                .min(verified);
             match ready!(self.stream.poll_write(cx, parts, limit)) {
                 Ok(written) => {
                     self.session.traffic().add_sent(written);
                     self.write_budget.used(written);
                     self.outbox.written(written);
+                    self.verified_len = self.verified_len.saturating_sub(written);
                     self.last_active = Instant::now();
                 }
                 Err(e) if e.raw_os_error() == Some(libc::EFAULT) => {
@@ -409,6 +414,25 @@ impl Connection {
         ready!(self.stream.poll_flush(cx))?;
         self.record_sent();
         Poll::Ready(Ok(()))
+    }
+
+    /// Verifies the next records of a response that has waited, because they may come from the disk
+    /// again. Returns how many bytes may be written. After an error, the client's next fetch meets the damage.
+    fn verify_again(&mut self) -> io::Result<usize> {
+        let is_old = |since| self.stopwatch.since(since) >= MAY_BE_EVICTED;
+        if !self.outbox.has_slices() || !self.unsent.first().is_some_and(|it| is_old(it.since)) {
+            return Ok(usize::MAX);
+        }
+        if self.verified_len == 0 || is_old(self.verified_at) {
+            let mut parts = [IoSlice::new(&[]); WRITE_PARTS];
+            let filled = self.outbox.fill(&mut parts);
+            disk::reload_evicted(&parts[..filled]);
+            // The written part of a batch may have been evicted, too.
+            let verified = step_aside(|| self.outbox.verify_next(VERIFIED_AT_ONCE));
+            self.verified_len = verified.ok_or_else(unreadable)?;
+            self.verified_at = self.stopwatch.now();
+        }
+        Ok(self.verified_len)
     }
 
     /// Counts the memory of responses that a client's socket has not taken.

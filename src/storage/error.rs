@@ -125,6 +125,14 @@ pub enum ReadError {
     File(FileError),
     #[error("{} is damaged: no record batch at position {position}", path.display())]
     Corrupt { path: PathBuf, position: u64 },
+    /// The checksum or the leader epoch of a batch is wrong. The read needed the record at `offset`.
+    #[error("{} is damaged: the batch at position {position} has a wrong {field}", path.display())]
+    Damaged {
+        path: PathBuf,
+        position: u64,
+        offset: Offset,
+        field: &'static str,
+    },
     /// Another replica may have the records. See [`Log::accept_gaps`](super::Log::accept_gaps).
     #[error("{} lacks the records at offset {offset}", path.display())]
     Gap { path: PathBuf, offset: Offset },
@@ -155,6 +163,16 @@ impl ReadError {
                 path: segment.path(),
                 position,
             },
+            LookupError::Damaged {
+                position,
+                offset,
+                field,
+            } => ReadError::Damaged {
+                path: segment.path(),
+                position,
+                offset,
+                field,
+            },
             LookupError::DamagedIndex => ReadError::Corrupt {
                 path: segment.path(),
                 position: 0,
@@ -173,7 +191,7 @@ impl ReadError {
             ReadError::Offline(_) | ReadError::File(_) | ReadError::Gap { .. } => {
                 ErrorCode::KafkaStorageError
             }
-            ReadError::Corrupt { .. } => ErrorCode::CorruptMessage,
+            ReadError::Corrupt { .. } | ReadError::Damaged { .. } => ErrorCode::CorruptMessage,
             ReadError::Truncated => ErrorCode::NotLeaderOrFollower,
         }
     }

@@ -26,6 +26,14 @@ pub struct EpochEntry {
     pub start_offset: Offset,
 }
 
+/// The epoch of the record at `offset`; `None` before the first entry.
+#[inline]
+pub(crate) fn epoch_at(entries: &[EpochEntry], offset: Offset) -> Option<LeaderEpoch> {
+    entries[..entries.partition_point(|e| e.start_offset <= offset)]
+        .last()
+        .map(|e| e.epoch)
+}
+
 /// The end of an epoch, as returned by OffsetForLeaderEpoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
@@ -177,9 +185,7 @@ impl LeaderEpochCache {
 
     /// The epoch of the record at `offset`, if known.
     pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
-        self.entries[..self.entries.partition_point(|e| e.start_offset <= offset)]
-            .last()
-            .map(|e| e.epoch)
+        epoch_at(&self.entries, offset)
     }
 
     /// The end offset of `epoch`: the start of the next larger epoch, or the log end offset for the

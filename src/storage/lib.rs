@@ -26,8 +26,8 @@
 //!
 //! A read is a plan. The caller creates it under the log's lock, which takes a microsecond, and
 //! executes it outside: `is_resident` never blocks; if it returns false, call `load` where blocking
-//! is allowed; then `finish` returns a slice of the map. A [`TimestampSearch`] works the same way
-//! but may always block.
+//! is allowed; then `finish` verifies the batches and returns a slice of the map. A [`TimestampSearch`]
+//! works the same way but may always block.
 //!
 //! With `flush_on_ack`, every append joins the group commit, and the flush listener is called when
 //! `durable_end` advances. Acknowledgements and the high watermark wait for it. [`journal`] explains

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
+use klamm_base::ErrorCode;
 use klamm_protocol::record::batches::batches;
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
@@ -100,10 +101,14 @@ fn offsets(cluster: &Cluster) -> String {
 }
 
 fn damage(cluster: &Cluster, node: usize, position: u64) {
+    overwrite(cluster, node, position, b"damaged");
+}
+
+fn overwrite(cluster: &Cluster, node: usize, position: u64, bytes: &[u8]) {
     let path = cluster.nodes[node].log_of(TOPIC, 0);
     let path = path.join("00000000000000000000.log");
     let file = fs::OpenOptions::new().write(true).open(path).unwrap();
-    file.write_all_at(b"damaged", position).unwrap();
+    file.write_all_at(bytes, position).unwrap();
 }
 
 #[test]
@@ -230,6 +235,30 @@ fn replica_that_has_lost_a_segment_gets_its_records_back() {
             (segments(&cluster, 2) == intact).then_some(())
         });
         cluster.wait_until_in_sync(TOPIC, 3);
+    }
+}
+
+#[test]
+fn fetch_of_a_damaged_batch_fails_until_the_leader_has_repaired_it() {
+    let cluster = cluster(&["log.scrub.bytes.per.second=0"], "1:2:3", &[]);
+    (0..4).for_each(|_| put(&cluster, "key", Some("an intact value")));
+    let intact = segments(&cluster, 0).unwrap();
+    let size = intact.len() / 4;
+    let mut client = cluster.connect(0);
+    let mut fetch = |offset| {
+        client
+            .try_fetch(TOPIC, 0, offset, 1 << 20)
+            .map(|it| it.records)
+    };
+    // The value of the second batch, and the leader epoch of the third one.
+    for (batch, byte) in [(1, size - 5), (2, 15)] {
+        assert_eq!(fetch(0).unwrap(), intact);
+        let position = batch * size + byte;
+        overwrite(&cluster, 0, position as u64, &[intact[position] ^ 1]);
+        assert_eq!(fetch(0).unwrap(), intact[..batch * size]);
+        assert_eq!(fetch(batch as i64), Err(ErrorCode::KafkaStorageError));
+        let repaired = cluster.wait_for("the repair", || fetch(batch as i64).ok());
+        assert_eq!(repaired, intact[batch * size..]);
     }
 }
 

@@ -153,16 +153,10 @@ fn flipped_bit_damages_only_its_batch() {
     );
     broker.start_again();
     let mut client = Client::connect(broker.address());
-    // As in Kafka, the broker returns the damaged batch, and clients check its CRC.
     assert_records(&mut client, "t", 1, count);
-    let Ok(fetched) = client.try_fetch("t", 0, 0, 1 << 20) else {
-        panic!("the broker checks stored batches")
-    };
-    let damaged = klamm_protocol::record::batches::batches(&fetched.records)
-        .next()
-        .unwrap()
-        .unwrap();
-    assert!(damaged.verify_checksum().is_err());
+    // No other replica can repair it.
+    let fetched = client.try_fetch("t", 0, 0, 1 << 20);
+    assert_eq!(fetched.err(), Some(ErrorCode::CorruptMessage));
     assert_eq!(write(&mut client, "t", 0, count), Ok(count));
 }
 

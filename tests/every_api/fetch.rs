@@ -1,5 +1,8 @@
 //! Fetches of several partitions.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+
 use kafka_protocol::messages::fetch_request::{FetchTopic, ReplicaState};
 use kafka_protocol::messages::{BrokerId, FetchRequest};
 use klamm_base::ErrorCode;
@@ -50,6 +53,51 @@ fn batch_that_does_not_fit_is_left_for_the_next_fetch() {
     both.topics.remove(0);
     let second = sizes(&both);
     assert!(second[0] > 300_000, "{second:?}");
+}
+
+#[test]
+fn response_has_only_complete_batches_but_the_rest_counts_for_min_bytes() {
+    let node = TestNode::start(&[]);
+    let mut client = node.connect();
+    let records = batch(&[&[7; 6000]]);
+    for topic in ["full", "idle"] {
+        client.make_topic(topic);
+    }
+    for _ in 0..2 {
+        client.try_produce("full", 0, -1, records.clone()).unwrap();
+    }
+    let mut request = fetch_request("full", 0, 0, 10_000)
+        .with_min_bytes(10_000)
+        .with_max_wait_ms(i32::MAX);
+    request
+        .topics
+        .extend(fetch_request("idle", 0, 0, 10_000).topics);
+    let response = client.call(11, &request);
+    let fetched = response.responses[0].partitions[0].records.as_ref();
+    assert_eq!(fetched.unwrap().len(), records.len());
+}
+
+#[test]
+fn damaged_partition_leaves_its_room_in_the_response_to_the_others() {
+    let node = TestNode::start(&[]);
+    let mut client = node.connect();
+    let records = batch(&[&[7; 6000]]);
+    for topic in ["damaged", "intact"] {
+        client.make_topic(topic);
+        client.try_produce(topic, 0, -1, records.clone()).unwrap();
+        client.try_fetch(topic, 0, 0, 1).unwrap();
+    }
+    let log = node.node().data_dirs()[0].join("damaged-0/00000000000000000000.log");
+    let log = File::options().write(true).open(log).unwrap();
+    log.write_all_at(b"damaged", 1000).unwrap();
+    let mut request = fetch_request("damaged", 0, 0, 1000);
+    request
+        .topics
+        .extend(fetch_request("intact", 0, 0, 1000).topics);
+    let response = client.call(11, &request);
+    let [damaged, intact] = [0, 1].map(|n| &response.responses[n].partitions[0]);
+    assert_eq!(error(damaged.error_code), Some(ErrorCode::CorruptMessage));
+    assert_eq!(intact.records.as_ref().unwrap().len(), records.len());
 }
 
 /// A client must not move the high watermark by pretending to be a follower.

@@ -22,7 +22,6 @@ use klamm_replica::fetch::read_one;
 use klamm_replica::isolation::Isolation;
 use klamm_replica::partition::{Partition, PartitionRead};
 use klamm_replica::waiters::{Signal, Ticket};
-use klamm_storage::cleaner::LogOwner;
 
 /// A fetch stops collecting scattered records of a partition when it has read this many bytes of the log.
 const COLLECTED_BYTES_MAX: usize = 8 << 20;
@@ -189,7 +188,6 @@ impl ShareFetch {
             }
             read => read?,
         };
-        hold_back_damage(&mut read, offset)?;
         if read.records.is_empty() {
             return Ok(Taken::NotYet);
         }
@@ -230,31 +228,6 @@ async fn pass_compacted(
         .take_while(|it| it.header.base_offset < labels.end);
     let bytes = checked.map(|it| it.bytes().len()).sum();
     read.records.truncate(bytes);
-}
-
-/// Ends a read before a batch with a wrong checksum, if another replica can repair it. Clients reject
-/// such a batch, which would complete its records for good.
-pub(super) fn hold_back_damage(read: &mut PartitionRead, from: Offset) -> Result<(), ErrorCode> {
-    if !read.partition.expects_repair() {
-        return Ok(());
-    }
-    let (mut walk, mut intact, mut next) = (batches(&read.records), 0, from);
-    let is_damaged = loop {
-        match walk.next() {
-            Some(Ok(batch)) if batch.verify_checksum().is_ok() => {
-                (intact, next) = (walk.position(), batch.header.next_offset());
-            }
-            other => break other.is_some(),
-        }
-    };
-    if is_damaged {
-        read.partition.suspect(next);
-        read.records.truncate(intact);
-    }
-    match is_damaged && intact == 0 {
-        true => Err(ErrorCode::KafkaStorageError),
-        false => Ok(()),
-    }
 }
 
 /// The registrations of a waiting fetch in one partition; removed on drop.

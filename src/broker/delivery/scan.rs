@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::deliveries::admission::Scan;
-use super::fetch::{AppendWatch, hold_back_damage};
+use super::fetch::AppendWatch;
 use super::labels::Labels;
 use super::partition::{SharePartition, isolation_of};
 use crate::Broker;
@@ -70,7 +70,7 @@ pub(super) async fn read(
     signal: &Arc<Signal>,
 ) -> Result<Option<Labels>, ErrorCode> {
     let log = &partition.log;
-    let mut read = match read_one(
+    let read = match read_one(
         &broker.replicas,
         log,
         offset,
@@ -87,7 +87,6 @@ pub(super) async fn read(
         }
         read => read?,
     };
-    hold_back_damage(&mut read, offset)?;
     let labels = broker.shares.decoder.labels(&read, offset).await;
     Ok(Some(labels).filter(|it| it.end > offset))
 }

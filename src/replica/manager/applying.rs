@@ -207,7 +207,8 @@ impl Applying<'_> {
                 } else if is_gone && directory.is_some_and(|id| id != DIRECTORY_UNASSIGNED) {
                     self.emptied.push(number);
                 }
-                let partition = Partition::new(name, id, log, metrics);
+                let partition =
+                    Partition::new(name, id, log, metrics, manager.read_has_failed.clone());
                 if !self.is_new && manager.logs.has_crashed() {
                     partition.doubt_log_end();
                 }

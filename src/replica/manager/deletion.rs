@@ -188,7 +188,13 @@ impl ReplicaManager {
         if let Err(error) = log.set_all_aside(now) {
             warn!(partition = %name, %error, "cannot set the records of a moved partition aside");
         }
-        Some(Partition::new(name, topic.id, log, topic.metrics.clone()))
+        Some(Partition::new(
+            name,
+            topic.id,
+            log,
+            topic.metrics.clone(),
+            self.read_has_failed.clone(),
+        ))
     }
 
     /// Deletes the remaining files of a partition that is hosted without its log.

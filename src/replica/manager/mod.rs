@@ -59,6 +59,8 @@ pub struct ReplicaManager {
     pub disk_queues: DiskQueues,
     /// The function must not keep the broker alive.
     pub bucket: OnceLock<Box<ReadUploaded>>,
+    /// Raised when a read has met damage; see [`Self::take_suspicions`].
+    pub read_has_failed: Arc<Signal>,
     pub(super) metrics: Arc<Metrics>,
     hosted: RwLock<Hosted>,
     /// Logs found at the start that do not belong to a topic of the metadata yet.
@@ -91,6 +93,7 @@ impl ReplicaManager {
             logs,
             disk_queues: DiskQueues::default(),
             bucket: OnceLock::new(),
+            read_has_failed: Arc::default(),
             metrics,
             hosted: RwLock::default(),
             found: Mutex::new(found),

@@ -43,6 +43,7 @@ impl ClosedPartition {
             disk: AtomicU64::new(disk_of(log.directory())),
             state: PartitionLock::new(State::new(Some(log), role)),
             suspicion: AtomicI64::new(NO_SUSPICION),
+            read_has_failed: Arc::default(),
             is_active: AtomicBool::new(false),
         };
         Self {

@@ -73,8 +73,7 @@ impl Partition {
         let read = read.inspect_err(|error| {
             self.read_failed(error, Some(last));
         })?;
-        let is_complete = matches!(batches(&read.records).next(), Some(Ok(_)));
-        Ok((offsets, is_complete.then_some(read.records)))
+        Ok((offsets, Some(read.records).filter(|it| !it.is_empty())))
     }
 
     /// Appends complete batches that were fetched for the log end `offset`.

@@ -50,7 +50,7 @@ use self::upkeep::NO_SUSPICION;
 pub use self::upkeep::PurgeQuestion;
 pub use self::uploads::{UploadStamp, UploadState};
 pub use self::watch::OffsetWatch;
-use crate::waiters::Signals;
+use crate::waiters::{Signal, Signals};
 use klamm_base::config::topic::TopicConfig;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, TimestampMs, TopicId, TopicPartition};
@@ -76,6 +76,8 @@ pub struct Partition {
     state: PartitionLock<State>,
     /// See [`Self::take_suspicion`].
     suspicion: AtomicI64,
+    /// See [`ReplicaManager::read_has_failed`](crate::manager::ReplicaManager::read_has_failed).
+    read_has_failed: Arc<Signal>,
     /// See [`Self::take_activity`].
     is_active: AtomicBool,
     /// See [`Self::disk`].
@@ -89,6 +91,7 @@ impl Partition {
         topic_id: TopicId,
         log: Log,
         metrics: Arc<TopicMetrics>,
+        read_has_failed: Arc<Signal>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|partition: &Weak<Partition>| {
             let partition = partition.clone();
@@ -106,6 +109,7 @@ impl Partition {
                 metrics,
                 state: PartitionLock::new(state),
                 suspicion: AtomicI64::new(damage),
+                read_has_failed,
                 disk,
                 is_active: AtomicBool::new(false),
             }
@@ -124,6 +128,7 @@ impl Partition {
             metrics,
             state: PartitionLock::new(State::new(None, Role::Offline)),
             suspicion: AtomicI64::new(NO_SUSPICION),
+            read_has_failed: Arc::default(),
             disk: AtomicU64::new(0),
             is_active: AtomicBool::new(false),
         })

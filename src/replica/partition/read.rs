@@ -52,12 +52,16 @@ pub struct PartitionRead {
     /// Aborted transactions in these records, by first offset, for read_committed.
     pub aborted: Vec<AbortedTxn>,
     pub records: Bytes,
-    /// Records that are not in memory. Load them where blocking is allowed.
-    pub plan: Option<Box<ReadPlan>>,
+    /// Records that are not verified and taken yet; see [`crate::fetch::PartitionFetch::load`].
+    pub(crate) plan: Option<Box<ReadPlan>>,
+    /// The records of `plan` are not in memory.
+    pub(crate) is_cold: bool,
     /// The records are in the bucket. [`crate::fetch`] gets them.
     pub(crate) uploaded: Option<Box<UploadedRead>>,
-    /// Bytes of records; an upper bound while they are not in memory.
+    /// Bytes of records; an upper bound until they are taken.
     pub len: usize,
+    /// Bytes by which `len` has decreased when the records were taken: an incomplete or damaged end.
+    pub(crate) left_out: usize,
     /// More records follow in a later segment. One read covers a single segment.
     pub is_in_older_segment: bool,
     /// The read has reached the limit of the request.
@@ -65,20 +69,21 @@ pub struct PartitionRead {
 }
 
 impl PartitionRead {
-    /// Takes the records of a plan whose bytes are in memory. If the first batch does not fit,
-    /// returns no records, because a client would never get past an incomplete batch (KIP-74,
-    /// `ReplicaManager.readFromLog`).
-    pub(crate) fn take(
-        &mut self,
-        plan: &mut ReadPlan,
-        isolation: Isolation,
-    ) -> Result<(), ReadError> {
-        let fetched = plan.finish()?;
-        self.records = if fetched.first_entry_incomplete {
-            Bytes::new()
-        } else {
-            fetched.records
+    /// Verifies and takes the records of the plan. Blocks on the disk if they are cold.
+    pub(crate) fn take(&mut self, isolation: Isolation) -> Result<(), ErrorCode> {
+        let Some(mut plan) = self.plan.take() else {
+            return Ok(());
         };
+        let taken = self.take_from(&mut plan, isolation);
+        taken.map_err(|error| self.partition.read_failed(&error, Some(plan.offset())))
+    }
+
+    fn take_from(&mut self, plan: &mut ReadPlan, isolation: Isolation) -> Result<(), ReadError> {
+        if self.is_cold {
+            plan.load()?;
+        }
+        self.records = plan.finish()?.records;
+        self.left_out = self.len.saturating_sub(self.records.len());
         self.len = self.records.len();
         if isolation == Isolation::ReadCommitted {
             self.aborted = plan.aborted_transactions()?;
@@ -185,7 +190,7 @@ impl Partition {
         };
         let plan = plan(log, request, bound, &read);
         drop(state);
-        self.finish_read(read, plan, request)
+        self.add_plan(read, plan, request)
     }
 
     /// The result without records.
@@ -207,15 +212,17 @@ impl Partition {
             aborted: Vec::new(),
             records: Bytes::new(),
             plan: None,
+            is_cold: false,
             uploaded: None,
             len: 0,
+            left_out: 0,
             is_in_older_segment: false,
             is_full: false,
         }
     }
 
-    /// Adds the records of the plan, if they are in memory. Call it without the lock.
-    pub(super) fn finish_read(
+    /// Adds the plan and the length of its records. Call it without the lock.
+    pub(super) fn add_plan(
         &self,
         mut read: PartitionRead,
         plan: Option<Result<ReadPlan, ReadError>>,
@@ -223,15 +230,10 @@ impl Partition {
     ) -> Result<PartitionRead, ErrorCode> {
         let Some(plan) = plan else { return Ok(read) };
         let mut plan = plan.map_err(|e| self.read_failed(&e, Some(request.offset)))?;
-        let is_resident = plan.is_resident();
+        read.is_cold = !plan.is_resident();
         read.is_in_older_segment = plan.is_in_older_segment();
-        if is_resident {
-            read.take(&mut plan, request.isolation)
-                .map_err(|e| self.read_failed(&e, Some(request.offset)))?;
-        } else {
-            read.len = plan.reserved_len();
-            read.plan = Some(Box::new(plan));
-        }
+        read.len = plan.reserved_len();
+        read.plan = Some(Box::new(plan));
         read.is_full = read.len > 0 && read.len >= request.max_bytes;
         Ok(read)
     }
@@ -270,8 +272,13 @@ impl Partition {
     /// The error code for a failed read. Logs the error unless the client caused it. Damage
     /// after `offset` is repaired. Call it without the lock.
     pub(crate) fn read_failed(&self, error: &ReadError, offset: Option<Offset>) -> ErrorCode {
+        let offset = match error {
+            ReadError::Damaged { offset, .. } => Some(*offset),
+            _ => offset,
+        };
         if let Some(offset) = offset.filter(|_| error.is_damage()) {
             self.suspect(offset);
+            self.read_has_failed.raise();
         }
         if !matches!(
             error,
@@ -281,7 +288,9 @@ impl Partition {
         }
         match error {
             // Clients retry this error, and give up at a corrupt message.
-            ReadError::Corrupt { .. } if offset.is_some() && self.expects_repair() => {
+            ReadError::Corrupt { .. } | ReadError::Damaged { .. }
+                if offset.is_some() && self.expects_repair() =>
+            {
                 ErrorCode::KafkaStorageError
             }
             _ => error.code(),

@@ -24,8 +24,8 @@ use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset};
 use klamm_base::time::Mono;
-use klamm_storage::Log;
 use klamm_storage::leader_epochs::EpochEnd;
+use klamm_storage::{Log, ReadPlan};
 
 /// A read of one partition for a follower's stream.
 pub struct FollowerFetch<'a> {
@@ -182,8 +182,14 @@ impl Partition {
         let bound = if is_held { request.offset } else { log_end };
         let plan = plan(log, request, bound, &read);
         raise(guard, signals);
+        // The follower verifies the checksums before it appends, and reports damage to this leader.
+        let plan = plan.map(|plan| plan.map(ReadPlan::without_checksums));
+        let mut read = self.add_plan(read, plan, request)?;
+        if !read.is_cold {
+            read.take(request.isolation)?;
+        }
         Ok(FollowerRead {
-            read: self.finish_read(read, plan, request)?,
+            read,
             is_at_end,
             log_end,
             isr_change_is_due,

@@ -255,8 +255,8 @@ impl Partition {
         (is_trusted && log.config().is_uploaded()).then(|| log.begin_cut(leader_epoch))
     }
 
-    /// Reads local records within `offsets`, in the lead that began with `led_since`. The last batch may be
-    /// incomplete. Waits for the disk.
+    /// Reads local records within `offsets`, in the lead that began with `led_since`. The caller verifies
+    /// the checksums of its copy. Waits for the disk.
     pub fn read_to_upload(
         &self,
         led_since: LeaderEpoch,
@@ -291,7 +291,7 @@ impl Partition {
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let plan = log.read(offsets.start, max_bytes, true, offsets.end);
         drop(state);
-        let read = plan.and_then(|mut plan| {
+        let read = plan.map(ReadPlan::without_checksums).and_then(|mut plan| {
             plan.load()?;
             finish(&mut plan)
         });

@@ -19,8 +19,10 @@ use klamm_protocol::record::batches::{Batch, batches};
 use klamm_protocol::record::compression::{self, Codec};
 use klamm_protocol::record::records::records;
 
-/// Bytes of the log searched at once.
-const WINDOW: u64 = 1 << 20;
+/// Bytes of the log searched at once. The window doubles from the first size to the largest, because
+/// the record is usually within a few batches of the index entry.
+const FIRST_WINDOW: u64 = 32 << 10;
+const LARGEST_WINDOW: u64 = 1 << 20;
 /// Limit on the decompressed size of a batch. Appended batches were checked against a limit that is
 /// not larger.
 const DECOMPRESSED_MAX: usize = 1 << 30;
@@ -160,8 +162,10 @@ impl TimestampSearch {
             }
             position => position?,
         };
+        let mut len = FIRST_WINDOW;
         while position < size {
-            let (map, window) = self.window(segment, position, size, generation)?;
+            let (map, window) = window(segment, position..position + len, size, generation)?;
+            len = (2 * len).min(LARGEST_WINDOW);
             let searched = self.search(&window, position, target);
             // A result from an unreadable window is invalid.
             map.check()
@@ -181,47 +185,59 @@ impl TimestampSearch {
         position: u64,
         target: TimestampMs,
     ) -> Result<Searched, LookupError> {
-        let mut walk = batches(window);
-        for batch in &mut walk {
+        let mut at = position;
+        for batch in batches(window) {
             let batch = batch.map_err(|_| LookupError::Corrupt { position })?;
+            if batch.header.max_timestamp >= target && batch.verify_checksum().is_err() {
+                return Err(LookupError::Damaged {
+                    position: at,
+                    offset: batch.header.base_offset,
+                    field: "checksum",
+                });
+            }
+            at += batch.bytes().len() as u64;
             let found = first_in_batch(&batch, target, self.log_start..self.log_end);
             if let Some(found) = found.ok_or(LookupError::Corrupt { position })? {
                 return Ok(Searched::Found(found));
             }
         }
-        if walk.position() == 0 {
+        if at == position {
             return Err(LookupError::Corrupt { position });
         }
-        Ok(Searched::UpTo(position + walk.position() as u64))
+        Ok(Searched::UpTo(at))
     }
+}
 
-    /// Bytes from `position` on, at least one batch, and their map.
-    fn window(
-        &self,
-        segment: &Segment,
-        position: u64,
-        size: u64,
-        generation: u32,
-    ) -> Result<(Arc<dyn DiskMap>, bytes::Bytes), LookupError> {
-        let loaded = |end: u64| -> Result<_, LookupError> {
+/// The bytes at these positions, but at least one batch, and their map.
+fn window(
+    segment: &Segment,
+    positions: Range<u64>,
+    size: u64,
+    generation: u32,
+) -> Result<(Arc<dyn DiskMap>, bytes::Bytes), LookupError> {
+    let position = positions.start;
+    let loaded = |end: u64| -> Result<_, LookupError> {
+        if segment.is_log_resident(position, end) {
+            segment.note_read(position..end);
+        } else {
             segment.load(position, end, generation)?;
-            let map = segment.map(FileKind::Log, end, generation)?;
-            let window = map.slice(position, end);
-            Ok((map, window))
-        };
-        let (map, window) = loaded(size.min(position + WINDOW))?;
-        let header = BatchHeader::parse(&window);
-        map.check()
-            .map_err(FileError::io("read", &segment.path()))?;
-        let needed = header.ok_or(LookupError::Corrupt { position })?.size() as u64;
-        if needed <= window.len() as u64 {
-            return Ok((map, window));
         }
-        if position + needed > size {
-            return Err(LookupError::Corrupt { position });
-        }
-        loaded(position + needed)
+        let map = segment.map(FileKind::Log, end, generation)?;
+        let window = map.slice(position, end);
+        Ok((map, window))
+    };
+    let (map, window) = loaded(size.min(positions.end))?;
+    let header = BatchHeader::parse(&window);
+    map.check()
+        .map_err(FileError::io("read", &segment.path()))?;
+    let needed = header.ok_or(LookupError::Corrupt { position })?.size() as u64;
+    if needed <= window.len() as u64 {
+        return Ok((map, window));
     }
+    if position + needed > size {
+        return Err(LookupError::Corrupt { position });
+    }
+    loaded(position + needed)
 }
 
 /// The first record of a batch that is within `offsets` and has the timestamp `target` or a later one. The

@@ -1,10 +1,13 @@
 //! What a log knows about its own gaps and indexes, and the failed reads that a
 //! [repair](crate::scrub) can help.
 
+use smallvec::SmallVec;
+
 use super::Log;
 use crate::checkpoint::offsets;
 use crate::directory::is_failed_read;
 use crate::error::ReadError;
+use crate::leader_epochs::EpochEntry;
 use crate::shared::LogShared;
 use klamm_base::ids::Offset;
 
@@ -12,7 +15,8 @@ use klamm_base::ids::Offset;
 pub(super) struct Doubts {
     /// Compaction, here or on the leader, has left gaps below this offset.
     compacted_to: Offset,
-    /// Reads skip gaps below this offset: the leader has them too, or no replica could fill them.
+    /// Reads skip gaps below this offset, and accept any leader epoch: the leader has the same, or no
+    /// replica has a better copy.
     accepted_to: Offset,
     /// Old segments have lost bytes, so any gap may be a loss.
     is_shortened: bool,
@@ -73,14 +77,33 @@ impl Log {
             true => 0,
             false => self.doubts.compacted_to.max(self.doubts.accepted_to),
         };
-        // A restored log has the gaps of a compaction that it does not know of.
-        let has_backup =
-            self.uploaded_to() > 0 && (!self.config.cleanup_compact || self.is_shortened());
-        if self.is_replicated || has_backup {
+        if self.has_other_copy() {
             known.max(self.log_start_offset())
         } else {
             Offset::MAX
         }
+    }
+
+    /// The leader epochs that the batches from `offset` on must have. If no other copy can replace a
+    /// batch, reads accept any epoch: the records are intact, and the list of epochs may be wrong instead.
+    pub(super) fn expected_epochs(&self, offset: Offset) -> SmallVec<EpochEntry, 2> {
+        if !self.has_other_copy() {
+            return SmallVec::new();
+        }
+        let (all, accepted_to) = (self.epochs(), self.doubts.accepted_to);
+        let after = all.partition_point(|it| it.start_offset <= offset.max(accepted_to));
+        let expected = all[after.saturating_sub(1)..].iter().map(|it| EpochEntry {
+            start_offset: it.start_offset.max(accepted_to),
+            ..*it
+        });
+        expected.collect()
+    }
+
+    fn has_other_copy(&self) -> bool {
+        // A restored log has the gaps of a compaction that it does not know of.
+        let has_backup =
+            self.uploaded_to() > 0 && (!self.config.cleanup_compact || self.is_shortened());
+        self.is_replicated || has_backup
     }
 
     pub(crate) fn is_audited(&self) -> bool {
@@ -96,7 +119,7 @@ impl ReadError {
     /// Whether the records may be damaged, so that a copy from another replica would help.
     pub fn is_damage(&self) -> bool {
         match self {
-            ReadError::Corrupt { .. } | ReadError::Gap { .. } => true,
+            ReadError::Corrupt { .. } | ReadError::Damaged { .. } | ReadError::Gap { .. } => true,
             ReadError::File(error) => is_failed_read(error),
             _ => false,
         }

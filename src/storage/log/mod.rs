@@ -354,7 +354,10 @@ impl Log {
                 path: segment.path(),
                 position,
             },
-            LookupError::DamagedIndex | LookupError::Truncated | LookupError::Gap { .. } => {
+            LookupError::DamagedIndex
+            | LookupError::Truncated
+            | LookupError::Damaged { .. }
+            | LookupError::Gap { .. } => {
                 unreachable!("only readers get these errors, and not the owner of the log")
             }
         }

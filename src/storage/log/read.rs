@@ -8,8 +8,10 @@
 //! Invariants of the returned records:
 //! - they start with the batch that contains the requested offset, or with the next existing batch;
 //! - they end before the batch that contains the bound;
-//! - they are at most `max_bytes` long, except for a larger first batch with `min_one_message`; the
-//!   end may be in the middle of a batch;
+//! - they are complete batches of at most `max_bytes` in all, except for a larger first batch with
+//!   `min_one_message`;
+//! - their checksums are right, unless the plan is [without checksums](ReadPlan::without_checksums);
+//! - they end before the first damaged batch. If that is the first batch, the read fails;
 //! - their offsets are in order, and none is missing unless the log [has gaps](Log::accept_gaps);
 //! - they are a slice of the segment's map: nothing is copied, and the slice stays valid after the
 //!   segment is deleted or truncated.
@@ -18,15 +20,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::Log;
 use crate::directory::LogHome;
 use crate::error::ReadError;
 use crate::file_error::FileError;
-use crate::names::FileKind;
-use crate::segment::{Expected, Flaw, LookupError, Segment};
+use crate::leader_epochs::EpochEntry;
+use crate::segment::{BatchAt, Bodies, Expected, Flaw, Intact, LookupError, Segment};
 use crate::transaction_index::AbortedTxn;
-use klamm_base::disk::{self, DiskMap};
+use klamm_base::disk::DiskMap;
 use klamm_base::ids::Offset;
 use klamm_base::tasks::step_aside;
 
@@ -51,6 +54,10 @@ pub struct ReadPlan {
     min_one_message: bool,
     /// No offset may be missing from this one on.
     complete_from: Offset,
+    /// Compaction explains gaps below this offset.
+    compacted_to: Offset,
+    epochs: SmallVec<EpochEntry, 2>,
+    bodies: Bodies,
     found: Option<Located>,
 }
 
@@ -58,17 +65,14 @@ pub struct ReadPlan {
 struct Located {
     map: Arc<dyn DiskMap>,
     start: u64,
+    /// May be in the middle of a batch. Equal to `start` if the first batch does not fit.
     end: u64,
-    first_batch_size: u64,
 }
 
 /// The result of a read.
 #[derive(Clone, Debug, Default)]
 pub struct FetchDataInfo {
     pub records: Bytes,
-    /// The first batch is cut off: it is larger than `max_bytes`, and `min_one_message` was not set
-    /// (`firstEntryIncomplete`).
-    pub first_entry_incomplete: bool,
 }
 
 impl Log {
@@ -114,6 +118,9 @@ impl Log {
             max_bytes: max_bytes as u64,
             min_one_message,
             complete_from: self.complete_from().max(offset),
+            compacted_to: self.compacted_to(),
+            epochs: self.expected_epochs(offset),
+            bodies: Bodies::Verify,
             found: None,
         };
         plan.enter_segment();
@@ -123,6 +130,13 @@ impl Log {
 }
 
 impl ReadPlan {
+    /// For a caller that delivers no records, verifies its own copy, or sends the records to a follower,
+    /// which verifies them. The read still verifies the fields that no checksum covers.
+    pub fn without_checksums(mut self) -> Self {
+        self.bodies = Bodies::Touch;
+        self
+    }
+
     /// The requested offset.
     pub fn offset(&self) -> Offset {
         self.offset
@@ -133,8 +147,8 @@ impl ReadPlan {
         self.at >= self.segments.len()
     }
 
-    /// How many bytes the read will return, if known. Always known after [`Self::is_resident`]
-    /// returned true.
+    /// How many bytes the read covers, if known. This includes the part of a last batch that does not
+    /// fit, and is not returned. Always known after [`Self::is_resident`] returned true.
     pub fn len(&self) -> Option<usize> {
         if self.is_empty() {
             Some(0)
@@ -223,7 +237,7 @@ impl ReadPlan {
         Ok(())
     }
 
-    /// Returns the records. Waits for the disk unless [`Self::is_resident`] returned true or
+    /// Verifies and returns the records. Waits for the disk unless [`Self::is_resident`] returned true or
     /// [`Self::load`] was called before.
     pub fn finish(&mut self) -> Result<FetchDataInfo, ReadError> {
         while !self.is_empty() && self.found.is_none() {
@@ -231,34 +245,38 @@ impl ReadPlan {
                 self.next_segment();
             }
         }
-        self.end_before_flaw().map_err(|error| self.error(error))?;
         let Some(found) = &self.found else {
             return Ok(FetchDataInfo::default());
         };
+        let records = self.verified(found).map_err(|error| self.error(error))?;
+        Ok(FetchDataInfo { records })
+    }
+
+    /// The complete batches before the first flawed one. Fails if the first batch is flawed.
+    fn verified(&self, found: &Located) -> Result<Bytes, LookupError> {
+        let segment = self.segment();
+        let intact = self.intact(&*found.map, found.start..found.end, self.bodies)?;
+        segment.note_read(found.start..found.end);
         // The map is still safe to read, but its contents are no longer part of the log.
-        if self.segment().generation() != self.generation {
-            return Err(ReadError::Truncated);
+        if segment.generation() != self.generation {
+            return Err(LookupError::Truncated);
         }
-        let records = found.map.slice(found.start, found.end);
-        // Report an unreadable page as an error here. While sending to a socket, the only response
-        // would be to close the connection.
-        disk::touch(&records);
-        self.segment().note_read(found.start..found.end);
-        found.map.check().map_err(|error| {
-            let path = self.segment().path();
-            self.error(LookupError::File(FileError::io("read", &path)(error)))
-        })?;
-        Ok(FetchDataInfo {
-            records,
-            first_entry_incomplete: found.end - found.start < found.first_batch_size,
-        })
+        if let Some(flaw) = intact.flaw.filter(|_| intact.len == 0) {
+            return Err(self.flawed(flaw, found.start));
+        }
+        let records = found.map.slice(found.start, found.start + intact.len);
+        found
+            .map
+            .check()
+            .map_err(|error| FileError::io("read", &segment.path())(error))?;
+        Ok(records)
     }
 
     /// The aborted transactions that a read_committed consumer needs for the returned records, by
     /// first offset. Reads the transaction index if there is one.
     pub fn aborted_transactions(&self) -> Result<Vec<AbortedTxn>, ReadError> {
         let mut aborted = Vec::new();
-        let Some(found) = &self.found else {
+        let Some(found) = self.found.as_ref().filter(|it| it.start < it.end) else {
             return Ok(aborted);
         };
         let bound = self
@@ -360,7 +378,7 @@ impl ReadPlan {
         let segment = self.segment();
         let first = segment.find(self.offset, self.size, self.generation)?;
         if first.is_none_or(|first| first.header.base_offset != self.offset) {
-            self.check_up_to(first.map(|first| first.position))?;
+            self.check_up_to(first)?;
         }
         let Some(first) = first else {
             return Ok(false);
@@ -387,18 +405,19 @@ impl ReadPlan {
             return Ok(true);
         }
         let first_batch_size = first.header.size() as u64;
-        let asked = if self.min_one_message {
-            self.max_bytes.max(first_batch_size)
-        } else {
+        let asked = if first_batch_size <= self.max_bytes {
             self.max_bytes
+        } else if self.min_one_message {
+            first_batch_size
+        } else {
+            0
         };
         let end = limit.min(first.position.saturating_add(asked));
-        let map = segment.map(FileKind::Log, end, self.generation)?;
+        let map = segment.map_to_verify(end, self.size, self.generation)?;
         self.found = Some(Located {
             map,
             start: first.position,
             end,
-            first_batch_size,
         });
         Ok(true)
     }
@@ -410,33 +429,29 @@ impl ReadPlan {
             && self.segment().scan_start(self.bound, self.generation)? >= distant)
     }
 
-    /// No batch starts at the requested offset. Fails if damage is the reason. `first` is the position of
-    /// the batch that was found instead.
-    fn check_up_to(&self, first: Option<u64>) -> Result<(), LookupError> {
-        let from = self.segment().scan_start(self.offset, self.generation)?;
-        let to = first.map_or(self.size, |position| position + 1);
-        match self.first_flaw(from.min(to)..to)? {
-            Some((position, Flaw::Disorder)) => Err(LookupError::Corrupt { position }),
-            Some((_, Flaw::Gap)) => Err(self.gap()),
-            None if first.is_none()
-                && self.complete_from < self.segment_end().min(self.log_end) =>
-            {
-                Err(self.gap())
-            }
-            None => Ok(()),
-        }
-    }
-
-    /// Shortens the result to the batches before the first flawed one. Fails if there are none.
-    fn end_before_flaw(&mut self) -> Result<(), LookupError> {
-        let Some(positions) = self.found.as_ref().map(|found| found.start..found.end) else {
-            return Ok(());
+    /// No batch starts at the requested offset. Fails if damage is the reason. `first` is the
+    /// batch that was found instead.
+    fn check_up_to(&self, first: Option<BatchAt>) -> Result<(), LookupError> {
+        let segment = self.segment();
+        // A damaged batch before an unexplained gap may have the offset, although its header says otherwise.
+        let is_gap = first.is_none_or(|it| it.header.base_offset > self.offset);
+        let (from, bodies) = if is_gap && self.offset >= self.compacted_to {
+            let from = segment.earlier_scan_start(self.offset, self.generation)?;
+            (from, Bodies::Verify)
+        } else {
+            let from = segment.scan_start(self.offset, self.generation)?;
+            (from, Bodies::Skip)
         };
-        match (self.first_flaw(positions)?, &mut self.found) {
-            (Some((position, _)), Some(found)) if position > found.start => found.end = position,
-            (Some((position, Flaw::Disorder)), _) => return Err(LookupError::Corrupt { position }),
-            (Some((_, Flaw::Gap)), _) => return Err(self.gap()),
-            (None, _) => {}
+        let to = first.map_or(self.size, |it| it.position + 1);
+        if from < to {
+            let map = segment.map_to_verify(to, self.size, self.generation)?;
+            let intact = self.intact(&*map, from..to, bodies)?;
+            if let Some(flaw) = intact.flaw {
+                return Err(self.flawed(flaw, from + intact.len));
+            }
+        }
+        if first.is_none() && self.complete_from < self.segment_end().min(self.log_end) {
+            return Err(self.flawed(Flaw::Gap, to));
         }
         Ok(())
     }
@@ -450,18 +465,35 @@ impl ReadPlan {
         }
     }
 
-    fn first_flaw(&self, positions: Range<u64>) -> Result<Option<(u64, Flaw)>, LookupError> {
+    fn intact(
+        &self,
+        map: &dyn DiskMap,
+        positions: Range<u64>,
+        bodies: Bodies,
+    ) -> Result<Intact, LookupError> {
         let segment = self.segment();
         let expected = Expected {
             offsets: segment.base_offset()..self.segment_end(),
             complete_from: self.complete_from,
+            epochs: &self.epochs,
+            bodies,
         };
-        segment.first_flaw(positions, self.size, &expected, self.generation)
+        segment.intact(map, positions, self.size, &expected)
     }
 
-    fn gap(&self) -> LookupError {
-        LookupError::Gap {
-            offset: self.offset,
+    /// The error for a flaw of the batch at `position`.
+    fn flawed(&self, flaw: Flaw, position: u64) -> LookupError {
+        let offset = self.offset;
+        let damaged = |field| LookupError::Damaged {
+            position,
+            offset,
+            field,
+        };
+        match flaw {
+            Flaw::Disorder => LookupError::Corrupt { position },
+            Flaw::Gap => LookupError::Gap { offset },
+            Flaw::Checksum => damaged("checksum"),
+            Flaw::LeaderEpoch => damaged("leader epoch"),
         }
     }
 

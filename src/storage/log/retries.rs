@@ -50,13 +50,14 @@ impl Log {
             let mut next = (end - range).max(self.log_start_offset());
             let mut start = next;
             while next < end {
-                let records = self
-                    .read(next, left, false, end)
-                    .ok()?
-                    .finish()
-                    .ok()?
-                    .records;
-                left = left.checked_sub(records.len()).filter(|left| *left > 0)?;
+                let plan = self.read(next, left, false, end).ok()?;
+                let mut plan = plan.without_checksums();
+                let records = plan.finish().ok()?.records;
+                if records.is_empty() && !plan.is_empty() {
+                    // The next batch is larger than what is left.
+                    return None;
+                }
+                left = left.checked_sub(plan.len()?).filter(|left| *left > 0)?;
                 // Compaction may have removed the rest of the range.
                 next = end;
                 for batch in batches(&records).map_while(Result::ok) {

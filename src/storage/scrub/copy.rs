@@ -51,7 +51,7 @@ fn read(owner: &dyn LogOwner, offset: Offset) -> Result<Option<Copied>, ReadErro
         )
     });
     let (plan, log_end, purged_to) = planned.ok_or(ReadError::Truncated)?;
-    let mut plan = plan?;
+    let mut plan = plan?.without_checksums();
     plan.load()?;
     // A copy, so that a disk error cannot change verified bytes.
     let read = Bytes::copy_from_slice(&plan.finish()?.records);

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use crate::leader_epochs::EpochEntry;
+use crate::leader_epochs::{EpochEntry, epoch_at};
 use crate::log::{CleanerView, Log};
 use klamm_base::ids::{LeaderEpoch, Offset};
 
@@ -53,8 +53,7 @@ impl RepairView {
 
     /// The leader epoch in which this offset was written, if it is known.
     pub fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
-        let after = self.epochs.partition_point(|it| it.start_offset <= offset);
-        self.epochs[..after].last().map(|entry| entry.epoch)
+        epoch_at(&self.epochs, offset)
     }
 
     /// Whether compaction may have left gaps between offsets, also on the replica that was copied.

@@ -210,7 +210,10 @@ impl Segment {
             Ok(is_borne_out) => Ok(is_borne_out),
             Err(LookupError::File(error)) => Err(error),
             Err(
-                LookupError::DamagedIndex | LookupError::Corrupt { .. } | LookupError::Gap { .. },
+                LookupError::DamagedIndex
+                | LookupError::Corrupt { .. }
+                | LookupError::Damaged { .. }
+                | LookupError::Gap { .. },
             ) => Ok(false),
             // A concurrent truncation checks the index itself.
             Err(LookupError::Truncated) => Ok(true),

@@ -48,6 +48,13 @@ pub(crate) enum LookupError {
     /// Records are missing in a log that has no known gaps.
     #[error("the records at offset {offset} are missing")]
     Gap { offset: Offset },
+    /// See [`ReadError::Damaged`](crate::ReadError::Damaged).
+    #[error("the batch at position {position} has a wrong {field}")]
+    Damaged {
+        position: u64,
+        offset: Offset,
+        field: &'static str,
+    },
     /// The segment was truncated since the read started.
     #[error("the segment was truncated")]
     Truncated,
@@ -184,7 +191,9 @@ impl Segment {
         let Some((map, len)) = file else {
             return Ok(None);
         };
-        self.load_range(FileKind::TimeIndex, &*map, 0, len)?;
+        if !map.is_resident(0, len) {
+            self.load_range(FileKind::TimeIndex, &*map, 0, len)?;
+        }
         self.read(FileKind::TimeIndex, &*map, 0, len, |bytes| {
             TimeEntries::new(bytes, self.base_offset).lookup(target)
         })
@@ -287,6 +296,16 @@ impl Segment {
         Ok(self
             .hint(target, generation)?
             .map_or(0, |hint| u64::from(hint.position)))
+    }
+
+    /// Like [`Self::scan_start`], but one index entry earlier.
+    pub(crate) fn earlier_scan_start(
+        &self,
+        target: Offset,
+        generation: u32,
+    ) -> Result<u64, LookupError> {
+        self.hint(target, generation)?
+            .map_or(Ok(0), |hint| self.scan_start(hint.offset - 1, generation))
     }
 
     /// Like [`Self::scan_start`], but `None` if that would need the index file or a rebuild.

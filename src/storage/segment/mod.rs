@@ -13,9 +13,9 @@
 
 mod append;
 mod cleaned;
+mod flaws;
 mod index;
 mod lookup;
-mod order;
 mod recent;
 mod repair;
 mod truncate;
@@ -37,8 +37,8 @@ use klamm_base::disk::{DiskFile, OpenMode};
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_base::tasks::DiskMutex;
 
-pub(super) use lookup::LookupError;
-pub(super) use order::{Expected, Flaw};
+pub(super) use flaws::{Bodies, Expected, Flaw, Intact};
+pub(super) use lookup::{BatchAt, LookupError};
 pub(super) use twin::{Stamp, Twin};
 
 /// A segment of a log; see the module.

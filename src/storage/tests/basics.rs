@@ -68,10 +68,12 @@ fn reads_respect_max_bytes_unless_min_one_message_is_set() {
     append(&mut log, &["y"]).unwrap();
     let finish = |max, one| log.read(0, max, one, 2).unwrap().finish().unwrap();
     assert!(finish(1000, true).records.len() > 5000);
-    let cut = finish(1000, false);
+    assert!(finish(1000, false).records.is_empty());
+    let first = finish(1, true).records;
     assert_eq!(
-        (cut.records.len(), cut.first_entry_incomplete),
-        (1000, true)
+        finish(first.len() + 65, false).records,
+        first,
+        "only complete batches"
     );
     assert!(
         log.read(2, 1000, true, 2).unwrap().is_empty(),

@@ -1,4 +1,4 @@
-//! A read never skips records because the offsets in a segment are damaged.
+//! A read returns no damaged batch, and never skips records because of one.
 
 use super::*;
 use crate::ReadError;
@@ -75,6 +75,85 @@ fn damaged_base_offset_is_an_error_at_its_batch() {
             }
         }
     }
+}
+
+#[test]
+fn every_flipped_bit_is_an_error_at_its_batch_although_it_was_read_before() {
+    let (bench, log) = filled(true);
+    let path = log.segments()[1].path();
+    let [_, (start, base), (end, _), ..] = batches_of(&bench, &path)[..] else {
+        panic!("too few batches");
+    };
+    for bit in start * 8..end * 8 {
+        let flip = || {
+            bench
+                .disk
+                .damage(&path, |bytes| bytes[bit / 8] ^= 1 << (bit % 8))
+        };
+        assert_eq!(consume(&log, 5000).0, RECORDS);
+        flip();
+        for max_bytes in [1, 200, 5000] {
+            let (reached, error) = consume(&log, max_bytes);
+            let case = format!("byte {}, {max_bytes} bytes: {error:?}", bit / 8 - start);
+            assert!(error.is_some_and(|error| error.is_damage()), "{case}");
+            let is_offset = bit / 8 - start < 8;
+            assert!(
+                reached == base || (is_offset && reached == base - 2),
+                "{reached}: {case}"
+            );
+        }
+        flip();
+    }
+}
+
+#[test]
+fn single_replica_does_not_skip_a_batch_whose_offsets_seem_lower() {
+    // The last bytes of the base offset and of the last offset delta.
+    for byte in [7, 26] {
+        let bench = Bench::small_segments(1 << 20);
+        let mut log = bench.create();
+        let large = "x".repeat(5000);
+        for _ in 0..4 {
+            append(&mut log, &[&large, &large]).unwrap();
+        }
+        let path = log.segments()[0].path();
+        let (position, base) = batches_of(&bench, &path)[2];
+        bench
+            .disk
+            .damage(&path, |bytes| bytes[position + byte] -= 1);
+        let read = (log.read(base + 1, 1, true, 8)).and_then(|mut plan| plan.finish());
+        assert!(read.is_err_and(|error| error.is_damage()), "byte {byte}");
+    }
+}
+
+#[test]
+fn wrong_leader_epoch_fails_reads_only_while_a_repair_may_replace_it() {
+    let (bench, mut log) = filled(true);
+    let path = log.segments()[1].path();
+    let (position, base) = batches_of(&bench, &path)[1];
+    bench.disk.damage(&path, |bytes| bytes[position + 15] ^= 1);
+    assert_eq!(consume(&log, 5000).0, base);
+    log.set_replicated(false);
+    assert_eq!(consume(&log, 5000).0, RECORDS);
+    log.set_replicated(true);
+    log.accept_gaps();
+    assert_eq!(consume(&log, 5000).0, RECORDS);
+}
+
+#[test]
+fn timestamp_search_does_not_answer_from_a_damaged_batch() {
+    let (bench, log) = filled(false);
+    let path = log.segments()[0].path();
+    // The base timestamp of the first batch.
+    bench.disk.damage(&path, |bytes| bytes[29] ^= 1);
+    let found = log
+        .search_timestamps()
+        .unwrap()
+        .first_at_or_after(NOW, RECORDS);
+    assert!(
+        matches!(found, Err(ReadError::Damaged { offset: 0, .. })),
+        "{found:?}"
+    );
 }
 
 #[test]

@@ -3,6 +3,8 @@
 
 use super::*;
 use crate::ReadError;
+use klamm_base::disk::simulated::Operation;
+use rustix::io::Errno;
 
 fn filled(bench: &Bench, records: Offset) -> Log {
     let mut log = bench.create();
@@ -27,11 +29,29 @@ fn data_outside_the_page_cache_is_loaded_before_reading() {
     assert!(!plan.is_resident() && plan.len().is_none());
     plan.load().unwrap();
     let expected = plan.len().unwrap();
-    assert_eq!(plan.finish().unwrap().records.len(), expected);
+    assert!((1..=expected).contains(&plan.finish().unwrap().records.len()));
     bench.disk.set_cold(false);
     let mut plan = log.read(3, 200, true, 50).unwrap();
     assert!(plan.is_resident(), "open and in the page cache");
     assert_eq!(plan.len(), Some(expected));
+}
+
+#[test]
+fn timestamp_search_loads_only_what_is_not_in_the_page_cache() {
+    let bench = Bench::small_segments(20_000);
+    let log = filled(&bench, 1000);
+    let search = || {
+        let search = log.search_timestamps().unwrap();
+        let found = search.first_at_or_after(NOW + 400, 1000);
+        found.map(|found| found.unwrap().offset)
+    };
+    assert_eq!(search().unwrap(), 400);
+    bench
+        .disk
+        .fail_when(|operation, _| (operation == Operation::Load).then_some(Errno::IO));
+    assert_eq!(search().unwrap(), 400);
+    bench.disk.set_cold(true);
+    assert!(search().is_err());
 }
 
 #[test]

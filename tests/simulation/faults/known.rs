@@ -179,7 +179,7 @@ fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
         ),
         (
             Bug::DamageStays,
-            Expected(&["batch is corrupt"]),
+            Expected(&["Fetch returns KafkaStorageError"]),
             plan(3, Auto, &[], &[&[plain, Damage(0, Topic::Plain)]]),
         ),
         (

@@ -158,6 +158,7 @@ impl Fetch {
             if waits && let Some(held) = memory.for_wait(partitions) {
                 (None, Some(held))
             } else if fetch::is_resident(&fetched) {
+                let fetched = fetch::take(fetched, limits.isolation);
                 let mut response = self.respond(fetched, limits.isolation);
                 if waits {
                     let pause = max_wait.min(PAUSE_FOR_RECORDS).as_millis() as i32;

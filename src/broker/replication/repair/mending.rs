@@ -31,6 +31,8 @@ use klamm_storage::transaction_index::AbortedTxn;
 use klamm_storage::{Log, ReadError};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Each round visits all partitions, and consumers may retry a failed read without a pause.
+const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes to verify after an offset at which a read has met damage: more than a fetch returns.
 const SUSPECT_BYTES: u64 = 64 << 20;
 /// Longest pause before the next attempt, and before the same place is verified again.
@@ -89,7 +91,7 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
     let own = broker.clone();
     blocking(move || find_holes(&own)).await;
     let (mut verified, mut rebuilds) = (HashMap::new(), Rebuilds::default());
-    while (stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await).is_some() {
+    while stop.run_until_cancelled(next_round(broker)).await.is_some() {
         if has_bug(Bug::DamageStays) {
             continue;
         }
@@ -131,6 +133,13 @@ pub(super) async fn run(broker: &Arc<Broker>, stop: &CancellationToken) {
         };
         rebuilds.run_due(broker, awaits_repair, stop).await;
     }
+}
+
+/// Waits for the interval, or until a read has met damage.
+async fn next_round(broker: &Broker) {
+    tokio::time::sleep(SHORTEST_INTERVAL).await;
+    let failed = broker.replicas.read_has_failed.raised();
+    let _ = tokio::time::timeout(INTERVAL - SHORTEST_INTERVAL, failed).await;
 }
 
 /// Verifies the end of each segment in logs that have lost records while the broker was stopped. The

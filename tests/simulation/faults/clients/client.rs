@@ -267,7 +267,8 @@ impl Client {
         let mut aborted =
             AbortedTransactions::new(aborted.map(|it| (it.first_offset, it.producer_id.0)));
         let mut records = Vec::new();
-        for batch in batches(&result.records.unwrap_or_default())? {
+        let fetched = batches(&result.records.unwrap_or_default());
+        for batch in fetched.unwrap_or_else(|why| panic!("a consumer got damaged records: {why}")) {
             if !aborted.skips(&batch) {
                 records.extend(records_of(&batch).filter(|(offset, _)| offset >= position));
             }
