@@ -17,7 +17,8 @@ from .clusters import Cluster
 from .measure import Run
 
 FLUSHES_MS = (1, 5, 50)
-REPEATS = 40
+# Of a load, in each round.
+REPEATS = 8
 # A write is fast if it takes less than this many seconds.
 FAST = 0.1
 WATCHED_SECONDS = 15
@@ -51,6 +52,7 @@ class Loads:
     """Each load returns its median latency in seconds."""
 
     def __init__(self, run: Run, cluster: Cluster) -> None:
+        self.repeats = REPEATS * run.rounds
         self.config: dict[str, Any] = {"bootstrap.servers": cluster.addresses}
         self.producer = Producer(self.config | {"linger.ms": 0, "acks": "all"})
         for name, replicas in ("spread", "1:2:3,2:3:1,3:1:2"), ("wide", ",".join(["1:2:3"] * 8)):
@@ -73,13 +75,13 @@ class Loads:
             self.producer.produce("spread", b"x", partition=0)
             self.producer.flush()
 
-        return one_by_one(write, flush)
+        return self.one_by_one(write, flush)
 
     def steady(self, flush: float) -> float:
         """Eight writes arrive during a flush, at random times."""
         latencies: list[float] = []
         chance = random.Random(0)
-        for _ in range(20 * REPEATS):
+        for _ in range(20 * self.repeats):
             self.producer.produce(
                 "spread",
                 b"x",
@@ -92,7 +94,7 @@ class Loads:
         return statistics.median(latencies)
 
     def large(self, flush: float) -> float:
-        return one_by_one(lambda: self.to_eight_partitions(200 << 10), flush)
+        return self.one_by_one(lambda: self.to_eight_partitions(200 << 10), flush)
 
     def transaction(self, flush: float) -> float:
         def commit_and_read() -> None:
@@ -103,19 +105,18 @@ class Loads:
 
         self.consumer.assign([TopicPartition("spread", 0, OFFSET_END)])
         self.consumer.poll(1)
-        latency = one_by_one(commit_and_read, flush)
+        latency = self.one_by_one(commit_and_read, flush)
         self.consumer.unassign()
         return latency
 
-
-def one_by_one(work: Callable[[], None], flush: float) -> float:
-    latencies = []
-    for _ in range(REPEATS):
-        time.sleep(3 * flush + 0.005)
-        began = time.monotonic()
-        work()
-        latencies.append(time.monotonic() - began)
-    return statistics.median(latencies)
+    def one_by_one(self, work: Callable[[], None], flush: float) -> float:
+        latencies = []
+        for _ in range(self.repeats):
+            time.sleep(3 * flush + 0.005)
+            began = time.monotonic()
+            work()
+            latencies.append(time.monotonic() - began)
+        return statistics.median(latencies)
 
 
 def latencies(run: Run, cluster: Cluster) -> None:
@@ -149,7 +150,7 @@ def stalls(run: Run, cluster: Cluster) -> None:
     for number, (title, node, seconds) in enumerate(STALLS):
         topic = f"stall-{number}"
         run.klamm("topic", "create", topic, "--replica-assignment", "1:2:3", *where)
-        for _ in range(REPEATS):
+        for _ in range(REPEATS * run.rounds):
             write(topic)
             time.sleep(FAST / 2)
         with slow_disks([cluster.nodes[node]], seconds):

@@ -13,7 +13,7 @@ use super::partition::{
     Backlog, FetchPosition, FollowerFetch, FollowerRead, Partition, ReadRequest,
 };
 use klamm_base::ErrorCode;
-use klamm_base::config::topic::TopicConfig;
+use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::disk::simulated::SimulatedDisk;
 use klamm_base::ids::{BrokerId, LeaderEpoch, Offset, TimestampMs, TopicId};
 use klamm_base::metadata::{DIRECTORY_UNASSIGNED, PartitionRegistration, TopicImage};
@@ -44,6 +44,14 @@ pub fn registration(leader: BrokerId, isr: &[BrokerId]) -> PartitionRegistration
         PartitionRegistration::new(replicas, directories, isr.iter().copied().collect());
     partition.leader = leader;
     partition
+}
+
+/// With this, the high watermark does not wait for the threads that flush.
+pub fn from_memory() -> TopicConfig {
+    TopicConfig {
+        flush: Flush::Background,
+        ..TopicConfig::default()
+    }
 }
 
 /// A broker without partitions, on a simulated disk.
@@ -90,7 +98,7 @@ impl Replicas {
     pub fn on(manager: ReplicaManager, partitions: Vec<PartitionRegistration>) -> Self {
         let mut replicas = Self {
             manager,
-            config: TopicConfig::default(),
+            config: from_memory(),
             partitions,
         };
         replicas.apply();

@@ -70,7 +70,7 @@ fn slow_follower_stays_out_only_while_the_isr_is_large_enough_without_it() {
     assert_eq!(tracker.high_watermark_bound(20), 20);
 
     tracker.committed(LEADER, &[1, 2, 3], &[1], false);
-    assert_eq!(requested(&mut tracker, 0, offsets), Some(vec![3]));
+    assert_eq!(requested(&mut tracker, 0, offsets), Some(vec![2, 3]));
 }
 
 #[test]

@@ -104,21 +104,6 @@ fn new_epoch_of_the_same_lead_is_no_election() {
 }
 
 #[test]
-fn records_wait_for_the_disk_only_while_the_isr_has_one_member() {
-    let manager = replica_manager_without_flushers(OWN);
-    let mut replicas = Replicas::on(manager, vec![registration(OWN, &[1])]);
-    let partition = replicas.partition(0);
-    let on_ack = |partition: &Partition| partition.with_log(|log| log.flush_on_ack()).unwrap();
-    assert_eq!(replicas.config.flush, Flush::Auto);
-    assert!(on_ack(&partition));
-    replicas.change(|partition| partition.isr = [1, 2].into_iter().collect());
-    replicas.manager.logs.flush_pending();
-    assert!(!on_ack(&partition));
-    replicas.change(|partition| partition.isr = [1].into_iter().collect());
-    assert!(on_ack(&partition));
-}
-
-#[test]
 fn high_watermark_stands_still_below_min_isr() {
     let manager = replica_manager_without_flushers(OWN);
     let mut replicas = Replicas::on(manager, vec![registration(OWN, &[1, 2])]);
@@ -238,6 +223,8 @@ fn replica_that_was_added_again_joins_only_after_a_fetch() {
 fn acknowledgement_that_was_woken_too_early_is_woken_again() {
     let manager = replica_manager_without_flushers(OWN);
     let mut replicas = Replicas::on(manager, vec![registration(OWN, &[1])]);
+    replicas.config.flush = Flush::Auto;
+    replicas.apply();
     let (partition, signal) = (replicas.partition(0), Arc::new(Signal::default()));
     let mut watch = OffsetWatch::new(
         partition.clone(),
@@ -423,7 +410,6 @@ fn reassign(replicas: &mut Replicas, adding: &[BrokerId], removing: &[BrokerId])
 fn leader_confirms_fewer_replicas_only_after_its_flush() {
     let manager = replica_manager_without_flushers(OWN);
     let mut replicas = Replicas::on(manager, vec![registration(OWN, &[1, 2, 3])]);
-    replicas.config.flush = Flush::Background;
     let partition = replicas.partition(0);
     let end = append(&partition);
     for follower in [2, 3] {
@@ -446,10 +432,13 @@ fn leader_confirms_fewer_replicas_only_after_its_flush() {
 fn only_old_replica_waits_for_its_disk_while_a_cancellation_could_leave_it_alone() {
     let manager = replica_manager_without_flushers(OWN);
     let mut replicas = Replicas::on(manager, vec![registration(OWN, &[1, 2])]);
+    replicas.config.flush = Flush::Auto;
     reassign(&mut replicas, &[2, 3], &[1]);
-    replicas.manager.logs.flush_pending();
     let partition = replicas.partition(0);
-    assert_eq!(partition.with_log(|log| log.flush_on_ack()), Some(true));
+    let end = append(&partition);
+    assert_eq!(partition.is_acknowledged(Acks::Leader, 0, end), Ok(false));
+    replicas.manager.logs.flush_pending();
+    assert_eq!(partition.is_acknowledged(Acks::Leader, 0, end), Ok(true));
 }
 
 #[test]

@@ -7,10 +7,9 @@ use super::*;
 use crate::fetcher::{FetchOptions, Fetchers};
 use crate::sender::tests::link::{FETCHER, Link};
 use crate::testing::{
-    BROKER_EPOCH, OWN, Replicas, append, append_value, registration, replica_manager,
+    BROKER_EPOCH, OWN, Replicas, append, append_value, from_memory, registration, replica_manager,
 };
 use klamm_base::config::throttled_replicas::ThrottledReplicas;
-use klamm_base::config::topic::{Flush, TopicConfig};
 
 const RATE: i64 = 10_000;
 const UNLIMITED: i64 = i64::MAX;
@@ -37,11 +36,7 @@ impl Pair {
     fn new(count: usize, batch: usize, is_reassignment: bool) -> Self {
         let mut partitions = vec![registration(OWN, &[1]); count + 1];
         partitions[0] = registration(OWN, &[1, 2]);
-        // The high watermark must not wait for the threads that flush.
-        let config = TopicConfig {
-            flush: Flush::Background,
-            ..TopicConfig::default()
-        };
+        let config = from_memory();
         let [leader, follower] = [OWN, 2].map(|id| Replicas {
             manager: replica_manager(id),
             config: config.clone(),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::*;
 use crate::manager::ReplicaManager;
 use crate::sender::tests::link::{FETCHER, Link};
-use crate::testing::{NOW, replica_manager, replica_manager_without_flushers};
+use crate::testing::{NOW, from_memory, replica_manager, replica_manager_without_flushers};
 use klamm_base::config::replicas::MinIsr;
 use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::ids::NO_LEADER;
@@ -50,11 +50,10 @@ fn topic(
 }
 
 fn apply(replicas: &ReplicaManager, topic: &TopicImage) {
-    // The high watermark must wait neither for the threads that flush, nor for a second replica.
+    // The high watermark must not wait for a second replica.
     let config = TopicConfig {
-        flush: Flush::Background,
         min_insync_replicas: MinIsr::Set(1),
-        ..TopicConfig::default()
+        ..from_memory()
     };
     replicas.apply(topic, false, config, true, NOW);
 }
@@ -104,7 +103,7 @@ fn copy(
     mut observe: impl FnMut(),
 ) {
     let mut fetchers = Fetchers::default();
-    fetchers.follow(FOLLOWER, topic, &TopicConfig::default());
+    fetchers.follow(FOLLOWER, topic, &from_memory());
     let options = FetchOptions {
         // Two records.
         partition_max_bytes: 170,
@@ -350,11 +349,8 @@ fn part_for_another_epoch_or_position_changes_nothing() {
 
 #[test]
 fn partitions_follow_their_leader_and_their_class_of_durability() {
-    let config = TopicConfig::default();
-    let durable = TopicConfig {
-        flush_messages: 1,
-        ..TopicConfig::default()
-    };
+    let config = from_memory();
+    let durable = TopicConfig::default();
     let mut fetchers = Fetchers::default();
     let places = |fetchers: &Fetchers| -> Vec<(FetcherKey, usize)> {
         let all = fetchers.iter();
@@ -392,7 +388,7 @@ fn partitions_follow_their_leader_and_their_class_of_durability() {
 
 #[test]
 fn fetcher_without_partitions_is_retired_and_created_again() {
-    let config = TopicConfig::default();
+    let config = from_memory();
     let mut fetchers = Fetchers::default();
     let key = FETCHER;
     for epoch in 0..3 {

@@ -6,9 +6,9 @@ use self::link::{FETCHER, Link};
 use super::*;
 use crate::fetcher::{FetchOptions, Fetchers, SharedFetcher};
 use crate::testing::{
-    BROKER_EPOCH, OWN, Replicas, append, append_value, follower, registration, replica_manager,
+    BROKER_EPOCH, OWN, Replicas, append, append_value, follower, from_memory, registration,
+    replica_manager,
 };
-use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::ids::Offset;
 
 const ROUND_TRIP_MS: u64 = 20;
@@ -41,11 +41,7 @@ impl Pair {
         let [leader, follower] = [OWN, 2].map(|id| {
             let mut replicas = Replicas {
                 manager: replica_manager(id),
-                // The high watermark must not wait for the threads that flush.
-                config: TopicConfig {
-                    flush: Flush::Background,
-                    ..TopicConfig::default()
-                },
+                config: from_memory(),
                 partitions: partitions.clone(),
             };
             replicas.apply();
