@@ -48,8 +48,8 @@ fn replica_that_lost_its_directory_after_a_clean_stop_does_not_empty_the_others(
 }
 
 #[test]
-fn two_of_three_nodes_suffice_after_a_power_failure_with_flush_on_ack() {
-    let mut cluster = cluster("on-ack");
+fn two_of_three_nodes_suffice_after_a_power_failure() {
+    let mut cluster = cluster("auto");
     cluster.power_off(&[0, 1, 2]);
     cluster.start_together(&[1, 2]);
     cluster.wait_for_records(TOPIC, 100);
@@ -61,8 +61,23 @@ fn two_of_three_nodes_suffice_after_a_power_failure_with_flush_on_ack() {
 }
 
 #[test]
-fn best_log_leads_after_a_power_failure_of_all_nodes_and_the_status_says_so() {
+fn nodes_wait_for_the_leader_that_was_stopped_last() {
     let mut cluster = cluster("auto");
+    for node in [2, 1] {
+        cluster.nodes[node].stop();
+    }
+    let written = cluster.klamm(&["produce", TOPIC, "--acks", "1"], "alone\n");
+    assert!(written.status.success(), "{written:?}");
+    cluster.nodes[0].stop();
+    cluster.start_together(&[1, 2]);
+    cluster.wait_for_status("the latest records may be on stopped node 1");
+    cluster.nodes[0].start_again();
+    cluster.wait_for_records(TOPIC, 101);
+}
+
+#[test]
+fn best_log_leads_after_a_power_failure_of_all_nodes_and_the_status_says_so() {
+    let mut cluster = cluster("background");
     cluster.power_off(&[0, 1, 2]);
     cut_in_half(&cluster, 0);
     cut_in_half(&cluster, 1);
@@ -81,7 +96,7 @@ fn best_log_leads_after_a_power_failure_of_all_nodes_and_the_status_says_so() {
 
 #[test]
 fn unclean_election_shows_the_logs_asks_and_chooses_the_best_one() {
-    let mut cluster = cluster("auto");
+    let mut cluster = cluster("background");
     cluster.power_off(&[0, 1, 2]);
     cut_in_half(&cluster, 0);
     cluster.start_together(&[0, 1]);

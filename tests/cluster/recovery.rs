@@ -90,6 +90,7 @@ fn disk_and_node_are_replaced() {
 #[test]
 fn records_that_an_unclean_election_has_given_up_can_be_read() {
     let mut cluster = cluster();
+    cluster.runs(&format!("topic alter {TOPIC} --config flush=background"));
     cluster.nodes[0].stop();
     cluster.nodes[0].start_again();
     cluster.wait_until_in_sync(TOPIC, 3);

@@ -2,8 +2,8 @@
 //! fixtures with that commit's binary, and describes them.
 
 use super::{
-    elect_unclean_as_advised, klamm, lines, login, prints_the_same, reads, start, unpack,
-    wait_for_conversion, wait_for_running_replicas, wait_for_upgrade,
+    SHORT_WAIT, elect_unclean_as_advised, klamm, lines, login, prints_the_same, reads, start,
+    unpack, wait_for_conversion, wait_for_running_replicas, wait_for_upgrade,
 };
 use crate::cli::terminal::Terminal;
 use crate::support::cluster::Cluster;
@@ -38,7 +38,7 @@ fn cluster_keeps_its_groups_and_hides_aborted_records_despite_a_wrong_index() {
 #[test]
 fn stopped_cluster_continues_without_the_node_that_stopped_last() {
     let dir = unpack("3c3aa91/cluster.tar.gz");
-    let cluster = start(&dir, &[("2", &[]), ("3", &[])]);
+    let cluster = start(&dir, &[("2", SHORT_WAIT), ("3", SHORT_WAIT)]);
     wait_for_conversion(&cluster);
     wait_for_running_replicas(&cluster, "payments");
     let at = Terminal::of(cluster.bootstrap());

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{
-    holds, klamm, lines, login, printed, prints_the_same, reads, records, start, unpack,
-    wait_for_conversion, wait_for_upgrade,
+    SHORT_WAIT, holds, klamm, lines, login, printed, prints_the_same, reads, records, start,
+    unpack, wait_for_conversion, wait_for_running_replicas, wait_for_upgrade,
 };
 use crate::cli::terminal::Terminal;
 use crate::support::cluster::Cluster;
@@ -114,13 +114,16 @@ fn default_of_a_stopped_node_still_applies() {
 #[test]
 fn cluster_is_converted_before_its_last_node_returns() {
     let dir = unpack("3a4fe06/cluster.tar.gz");
-    let mut cluster = start(&dir, &[("2", &[]), ("3", &[])]);
+    let mut cluster = start(&dir, &[("2", SHORT_WAIT), ("3", SHORT_WAIT)]);
     let at = Terminal::of(cluster.bootstrap());
     let commits = |numbers| {
         at.ok_with(&lines(numbers, 0), "produce default --acks all");
         at.ok_with("durable\n", "produce flushed --acks all");
     };
     wait_for_conversion(&cluster);
+    for topic in ["default", "flushed"] {
+        wait_for_running_replicas(&cluster, topic);
+    }
     commits(20..40);
     at.ok("topic alter default --config delivery.delay.max.ms=1h");
 

@@ -23,6 +23,9 @@ use support::cluster::Cluster;
 use support::process::{BrokerProcess, Launch};
 use tempfile::TempDir;
 
+/// After a clean stop, replicas then wait 30 s instead of a minute for their last leader.
+const SHORT_WAIT: &[&str] = &["broker.session.timeout.ms=1500"];
+
 fn fixture(name: &str) -> PathBuf {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
     tests.join("released").join(name)

@@ -12,7 +12,6 @@ mod streams;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::task::{Context, Waker};
 use std::time::Duration;
 
 use uuid::Uuid;
