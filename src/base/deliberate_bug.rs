@@ -45,8 +45,6 @@ pub enum Bug {
     CompactionIgnoresAbsentReplica,
     /// A follower does not store the log start offset before DeleteRecords is acknowledged.
     UnsyncedLogStart,
-    /// A follower that waits for its disk is not woken after a change of the metadata.
-    LostFlushWakeUp,
     /// The topics of the coordinators do not wait for the disk although the records do.
     UnflushedCoordinators,
     /// A share group keeps its position although the log has become shorter.

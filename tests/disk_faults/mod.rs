@@ -9,6 +9,7 @@ mod damage;
 mod directories;
 mod frozen;
 mod full;
+mod slow;
 
 use crate::support;
 

@@ -296,9 +296,7 @@ impl Partition {
         // A follower may no longer have to wait for its disk.
         let flushes = state.flushes.take();
         raise(guard, signals);
-        if !has_bug(Bug::LostFlushWakeUp) {
-            self.report_flush(flushes);
-        }
+        self.report_flush(flushes);
         match (led, leads) {
             (_, true) if !is_same_lead => RoleChange::Elected,
             (true, false) => RoleChange::Resigned,

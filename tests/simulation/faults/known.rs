@@ -37,7 +37,7 @@ pub fn plans() -> Vec<(Bug, Expected, Plan)> {
 /// The seed with which its plan shows a bug.
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
-        Bug::CursorMovesInRefill | Bug::LateMarker | Bug::LostFlushWakeUp => 1,
+        Bug::CursorMovesInRefill | Bug::DeletionBeforeCommit | Bug::LateMarker => 1,
         Bug::DeletionsBeforeOffsets | Bug::FollowerServesUncommitted | Bug::SharedProducerIds => 2,
         Bug::IncompleteProducerState => 19,
         Bug::KeyFreedEarly => 15,
@@ -181,20 +181,6 @@ fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
             Bug::DamageStays,
             Expected(&["Fetch returns KafkaStorageError"]),
             plan(3, Auto, &[], &[&[plain, Damage(0, Topic::Plain)]]),
-        ),
-        (
-            Bug::LostFlushWakeUp,
-            // One follower stays out of the ISR, or both.
-            Expected(&[
-                "not within *in-sync replicas [1, 3]",
-                "not within *in-sync replicas [1]",
-            ]),
-            plan(
-                3,
-                OnAck,
-                &[Settings],
-                &[&[Step::Hang(1, Hang::RecordSyncs), Wait(1000)]],
-            ),
         ),
         (
             Bug::MissingLogIsComplete,
