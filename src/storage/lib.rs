@@ -75,7 +75,7 @@ mod unsynced;
 pub mod verify;
 mod write_back;
 
-pub use directory::{DirectoryOffline, LogDirectory, OfflineListener};
+pub use directory::{DirectoryOffline, LogDirectory, OfflineListener, SlowRounds};
 pub use error::{AppendError, LogError, ReadError};
 pub use file_cache::FileCache;
 pub use free_space::{NoRoom, background_room};

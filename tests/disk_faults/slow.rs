@@ -36,7 +36,7 @@ fn start(set: &[&str]) -> (TestNode, Arc<Syncs>) {
         disk: Arc::new(disk),
         ..Machine::real()
     };
-    let set = [set, &["log.dirs=/data"]].concat();
+    let set = [set, &["log.dirs={data}"]].concat();
     (TestNode::start_on(machine, &set, None), syncs)
 }
 
@@ -80,7 +80,7 @@ fn leader_with_a_slow_disk_hands_over() {
     let nodes = cluster();
     let (leader, syncs) = &nodes[0];
     leader.connect().produce("t", &[b"a"]);
-    syncs.take_ms.store(4000, Relaxed);
+    syncs.take_ms.store(400, Relaxed);
     write_until(leader, "another leader", |id, _| id > 1);
     syncs.take_ms.store(0, Relaxed);
 }

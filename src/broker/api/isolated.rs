@@ -49,7 +49,7 @@ impl SentAway {
     /// Whether the client must leave. Its queued produce requests then fail at once, so that its Metadata
     /// request does not wait for them.
     pub fn must_leave(&self, broker: &Broker) -> bool {
-        self.has_error.load(Relaxed) && broker.is_isolated()
+        (self.has_error.load(Relaxed) && broker.is_isolated()) || broker.has_hung_disk()
     }
 
     pub fn steer_metadata(&self, broker: &Broker) -> Steering {
@@ -66,7 +66,9 @@ impl SentAway {
     /// works at an isolated broker. A consumer may only want to read, so it gets a first response.
     pub fn hides_coordinator(&self, broker: &Broker, is_for_transactions: bool) -> bool {
         let is_repeated = self.has_this_coordinator.swap(true, Relaxed);
-        (is_for_transactions || is_repeated) && broker.is_isolated() && knows_another(broker)
+        (is_for_transactions || is_repeated || broker.has_hung_disk())
+            && broker.is_isolated()
+            && knows_another(broker)
     }
 }
 

@@ -25,6 +25,12 @@ impl Broker {
         self.is_cut_off() && self.has_session_expired()
     }
 
+    /// Whether this node is out of service because of its disk. Unlike a node that is only cut off, it knows that the
+    /// others continue without it.
+    pub fn has_hung_disk(&self) -> bool {
+        self.controller.quorum().has_hung_disk()
+    }
+
     fn has_session_expired(&self) -> bool {
         self.clock.mono() >= *self.membership.session_until.lock()
     }

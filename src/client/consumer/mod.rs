@@ -271,7 +271,10 @@ impl Consumer {
     fn try_again_after(&mut self, error: ClientError) -> Result<(), ClientError> {
         let now = Instant::now();
         let (failures, since) = self.failing.unwrap_or((0, now));
-        if !retry::is_temporary(&error) || now - since > self.client.options().operation_timeout {
+        // A broker that can still repair a batch answers KAFKA_STORAGE_ERROR.
+        let may_pass =
+            retry::is_temporary(&error) && error.code() != Some(ErrorCode::CorruptMessage);
+        if !may_pass || now - since > self.client.options().operation_timeout {
             return Err(error);
         }
         self.failing = Some((failures + 1, since));

@@ -517,7 +517,7 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
         }
         return Some(match facts.quorum {
             Some(_) if can_elect => format!(
-                "{step}. If a node is lost for good, `klamm cluster elect --unclean` shows what would be lost, and continues with the other replicas"
+                "{step}. After a clean stop, partitions wait a minute for their last leader, and then return by themselves. If they do not, and a node is lost for good, `klamm cluster elect --unclean` shows what would be lost, and continues with the other replicas"
             ),
             Some(_) if facts.leaving.contains(first) => {
                 format!("{step}, or finish the removal with `klamm cluster remove {first}`")

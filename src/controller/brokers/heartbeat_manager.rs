@@ -146,20 +146,32 @@ impl BrokerHeartbeatManager {
         now: Mono,
     ) -> bool {
         let half = self.session_timeout / 2;
-        let mut has_renewed = false;
-        if since_last_request >= half && self.sessions.len() > 1 {
-            for id in running() {
-                if let Some(session) = self.sessions.get_mut(&id).filter(|s| !s.fenced) {
-                    session.valid_until = now + self.session_timeout;
-                    has_renewed = true;
-                }
-            }
-        }
+        let is_needed = since_last_request >= half && self.sessions.len() > 1;
+        let has_renewed = is_needed && self.renew(running(), now);
         self.keeping_since = has_renewed.then(|| self.keeping_since.unwrap_or(now));
         let lasted = self
             .keeping_since
             .take_if(|since| now.since(*since) >= half);
         lasted.is_some()
+    }
+
+    /// Renews the sessions of the `running` brokers if the controller was too `busy` to read heartbeats.
+    pub fn excuse(&mut self, busy: Duration, running: impl FnOnce() -> Vec<BrokerId>, now: Mono) {
+        if busy >= self.session_timeout / 2 {
+            self.renew(running(), now);
+        }
+    }
+
+    /// Returns whether one of these brokers is unfenced.
+    fn renew(&mut self, brokers: Vec<BrokerId>, now: Mono) -> bool {
+        let mut has_renewed = false;
+        for id in brokers {
+            if let Some(session) = self.sessions.get_mut(&id).filter(|s| !s.fenced) {
+                session.valid_until = now + self.session_timeout;
+                has_renewed = true;
+            }
+        }
+        has_renewed
     }
 
     pub fn remove(&mut self, id: BrokerId) {

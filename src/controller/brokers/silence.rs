@@ -28,6 +28,17 @@ impl Controller {
                 .heartbeats
                 .keep_sessions(since_last_request, running, now)
     }
+
+    /// No heartbeat is answered while the controller waits for its disk. After such a wait, it keeps the
+    /// sessions of the `running` nodes.
+    pub(crate) fn excuse_silence(
+        &mut self,
+        waited: Duration,
+        running: impl FnOnce() -> Vec<BrokerId>,
+        now: Mono,
+    ) {
+        self.heartbeats.excuse(waited, running, now);
+    }
 }
 
 #[cfg(test)]
@@ -82,6 +93,15 @@ mod tests {
         let (mut world, session) = world();
         let outcome = pass(&mut world, session + STEP, &[1, 2], &[2, 3]);
         assert_eq!(outcome, (vec![3], false));
+    }
+
+    #[test]
+    fn controller_that_has_waited_for_its_disk_fences_only_silent_nodes() {
+        let (mut world, session) = world();
+        world.now = world.now + session;
+        let now = world.now;
+        world.controller.excuse_silence(session, || vec![2], now);
+        assert_eq!(pass(&mut world, STEP, &[1], &[]), (vec![3], false));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Measures how long this node waits for its disks. `health.rs` judges the result.
 
 use std::pin::pin;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -15,6 +16,8 @@ pub struct DiskWatch {
     clock: Clock,
     /// `disk.timeout.ms`
     pub timeout: Duration,
+    /// A copy of the verdict, which requests of clients read without a lock.
+    pub is_hung: AtomicBool,
     measured: Mutex<Measured>,
 }
 
@@ -37,6 +40,7 @@ impl DiskWatch {
         Self {
             clock,
             timeout,
+            is_hung: AtomicBool::new(false),
             measured: Mutex::default(),
         }
     }

@@ -12,7 +12,7 @@ use klamm_base::ids::BrokerId;
 use klamm_base::time::Mono;
 
 /// How many times slower than most voters a disk may be.
-const SLOWER: u32 = 4;
+pub const SLOWER: u32 = 4;
 
 /// What a member says about its disks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -126,6 +126,14 @@ impl QuorumPort {
         self.shared.state.lock().reachability.is_unreachable()
     }
 
+    /// Whether a disk of this node hangs while a majority of the voters works. Other nodes then lead its partitions.
+    pub fn has_hung_disk(&self) -> bool {
+        self.shared
+            .disks
+            .is_hung
+            .load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// Whether a leader has counted this node towards its majority since the start. Entries use another connection, so
     /// they can arrive while the heartbeats still go to the node's previous address.
     pub fn has_rejoined(&self) -> bool {

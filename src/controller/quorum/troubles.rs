@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::health::{Trouble, WENT_BACK, is_hung};
+use super::health::{SLOWER, Trouble, WENT_BACK, is_hung};
 use super::message::Request;
 use super::port::QuorumPort;
 use super::raft::VoterKey;
@@ -22,11 +23,11 @@ use klamm_base::tasks::spawn_vital;
 const LONGEST_STEP: Duration = Duration::from_secs(1);
 /// The trouble of another member has ended if it is not reported for this time.
 const REPORT_LASTS: Duration = Duration::from_secs(5);
-/// Checks with a full disk before the leader hands over. Other disks may be filling, too.
-const FULL_CHECKS: u32 = 3;
+/// Checks with a full or slow disk before the leader hands over. Other disks may be about to follow.
+const TRANSFER_CHECKS: u32 = 3;
 
 pub async fn watch(shared: &Arc<Shared>, concerns: &Concerns) {
-    let (mut before, mut full_checks) = (None, 0);
+    let (mut before, mut checks) = (None, 0);
     loop {
         let trouble = judge(shared);
         if trouble != before {
@@ -39,13 +40,13 @@ pub async fn watch(shared: &Arc<Shared>, concerns: &Concerns) {
             None if concerns_ended(shared) => shared.has_others().await,
             None => {}
         }
-        full_checks = match should_transfer(shared) {
-            true => full_checks + 1,
+        checks = match should_transfer(shared) {
+            true => checks + 1,
             false => 0,
         };
-        if full_checks == FULL_CHECKS {
-            full_checks = 0;
-            tracing::warn!("handing the controller over to another node: the disk is full");
+        if checks == TRANSFER_CHECKS {
+            checks = 0;
+            tracing::warn!("handing the controller over to another node: the disk is full or slow");
             let shared = shared.clone();
             QuorumPort { shared }.transfer_leadership().await;
         }
@@ -63,6 +64,7 @@ fn judge(shared: &Shared) -> Option<Trouble> {
         && !shared.is_alone()
         && !has_bug(Bug::HungControllerLeads);
     if std::mem::replace(&mut state.is_hung, is_hung) != is_hung {
+        shared.disks.is_hung.store(is_hung, Relaxed);
         shared.changed.notify_one();
     }
     if state.contradicted_by.is_some() {
@@ -123,7 +125,13 @@ fn report(shared: &Arc<Shared>, trouble: Trouble) {
     }
 }
 
-/// Whether this node leads with a full disk, and another voter has space.
+/// Whether this node leads with a full or slow disk, and another voter has a better one.
 fn should_transfer(shared: &Shared) -> bool {
-    shared.disks.state().is_full && shared.successor().is_some_and(|(_, disk)| !disk.is_full)
+    let disks = &shared.disks;
+    let (is_full, sync_time) = (disks.state().is_full, disks.sync_time());
+    let is_slow = sync_time >= disks.step();
+    (is_full || is_slow)
+        && shared.successor().is_some_and(|(_, other)| {
+            !other.is_full && (is_full || sync_time / SLOWER > other.delay)
+        })
 }

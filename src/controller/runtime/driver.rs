@@ -246,9 +246,11 @@ impl Driver {
                 },
                 () = self.clock.sleep_until(wake.into_iter().flatten().min()) => None,
             };
+            let began = self.clock.mono();
             if !self.round(&mut controller, submission, &mut probes).await? {
                 return Ok(End::LeadershipLost);
             }
+            self.excuse_silence(&mut controller, began);
             for id in controller.take_departed() {
                 spawn_vital("member-removal", remove_member(self.quorum.port(), id));
             }
@@ -261,6 +263,18 @@ impl Driver {
                 tokio::time::sleep(pause).await;
             }
         }
+    }
+
+    /// The other nodes that answer this one.
+    fn running(&self) -> Vec<BrokerId> {
+        let members = self.quorum.port().running_members();
+        members.iter().map(|key| key.id).collect()
+    }
+
+    /// Call it after work that began at this time, and that may have waited for a disk.
+    fn excuse_silence(&self, controller: &mut Controller, began: Mono) {
+        let now = self.clock.mono();
+        controller.excuse_silence(now.since(began), || self.running(), now);
     }
 
     /// Decides waiting requests and due tasks. Returns false if leadership was lost.
@@ -290,6 +304,7 @@ impl Driver {
             if is_change && !decided.records.is_empty() {
                 if space.is_none() {
                     space = self.quorum.room().await.map(Space::new);
+                    self.excuse_silence(controller, now);
                 }
                 decided = match &mut space {
                     Some(space) => space.admit(decided),
@@ -307,9 +322,8 @@ impl Driver {
         }
         // Heartbeats may be missing because the port of this node is closed.
         let port = self.quorum.port();
-        let running = || port.running_members().iter().map(|key| key.id).collect();
         let transfers_leadership =
-            controller.keep_sessions(port.since_last_request(), running, now);
+            controller.keep_sessions(port.since_last_request(), || self.running(), now);
         let mut is_due = controller.is_due(now);
         while is_due {
             let due = controller.on_time(round.draft(), now);

@@ -85,6 +85,7 @@ impl Partition {
         let acks = match leadership.admission() {
             Admission::Held => return Err(Refusal::of(ErrorCode::NotLeaderOrFollower)),
             Admission::Replicated if acks == Acks::Leader => Acks::All,
+            Admission::Usual if acks == Acks::Leader && state.expects_replacement => Acks::All,
             Admission::Replicated | Admission::Usual => acks,
         };
         if acks == Acks::All && leadership.is_under_min_isr(state.min_insync_replicas()) {

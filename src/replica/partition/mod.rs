@@ -203,6 +203,7 @@ impl Partition {
         state.set_replicas(broker_id, &registration.replicas);
         state.follow_membership(broker_id, registration);
         state.offline_transfer = None;
+        state.expects_replacement = false;
         let Some(log) = &mut state.log else {
             state.offline_transfer = leadership_transfer::offline_request(broker_id, registration);
             return RoleChange::None;

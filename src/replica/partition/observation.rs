@@ -51,11 +51,11 @@ impl Partition {
         })
     }
 
-    /// The controller is about to replace this leader, so `acks=1` waits for its slow disk until the metadata changes.
-    /// The followers then have every acknowledged record.
+    /// The controller is about to replace this leader, and a node with a slow disk learns that late. So `acks=1` counts
+    /// as `acks=all` until the metadata changes.
     pub(crate) fn expect_replacement(&self) {
         if let Some(mut state) = self.state.try_lock_for(LOCK_WAIT) {
-            state.flushes_acks_1 = true;
+            state.expects_replacement = true;
         }
     }
 
@@ -88,6 +88,7 @@ impl State {
             high_watermark: log.high_watermark(),
             stored,
             log_end: log.log_end_offset(),
+            slow_rounds: log.directory().slow_rounds(),
             min_isr: config.min_insync_replicas.required(leadership.replicas),
             is_durable: commits_from_disk(config),
             followers: followers

@@ -44,6 +44,8 @@ pub(super) struct State {
     pub(super) durable: OffsetWaiters,
     /// See [`flushes_acks_1`](super::durability::flushes_acks_1).
     pub(super) flushes_acks_1: bool,
+    /// See [`Partition::expect_replacement`](super::Partition::expect_replacement).
+    pub(super) expects_replacement: bool,
     /// The fetcher that waits for the next flush of this follower.
     pub(super) flushes: Option<Arc<Flushes>>,
     /// Fetch requests, by the high watermark or last stable offset for which they wait.
@@ -108,6 +110,7 @@ impl State {
             committed: OffsetWaiters::default(),
             durable: OffsetWaiters::default(),
             flushes_acks_1: false,
+            expects_replacement: false,
             flushes: None,
             readable: OffsetWaiters::default(),
             stable: OffsetWaiters::default(),

@@ -18,6 +18,7 @@ use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_base::time::Mono;
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
+use klamm_protocol::record::validate::validate;
 use klamm_storage::leader_epochs::EpochEnd;
 use klamm_storage::scrub::rebuild_state;
 
@@ -389,6 +390,24 @@ fn by_default_records_are_committed_from_the_disk_and_acks_1_waits_only_without_
     assert_eq!(acknowledged(end)[0], Ok(false));
     replicas.manager.logs.flush_pending();
     assert_eq!(acknowledged(end)[0], Ok(true));
+}
+
+#[test]
+fn acks_1_waits_for_the_followers_while_the_leader_expects_its_replacement() {
+    let mut replicas = Replicas::new(vec![registration(OWN, &[1, 2])]);
+    let partition = replicas.partition(0);
+    let waits = || {
+        let mut batch = BatchBuilder::new(Codec::None);
+        batch.push_plain(NOW, None, Some(b"value"));
+        let batch = validate(Some(&batch.build()), &Default::default(), 11, NOW).unwrap();
+        let appended = partition.append_records_to_leader(&batch, None, Acks::Leader, NOW);
+        appended.unwrap().commits_at.is_some()
+    };
+    assert!(!waits());
+    partition.expect_replacement();
+    assert!(waits());
+    replicas.change(|_| ());
+    assert!(!waits());
 }
 
 #[test]

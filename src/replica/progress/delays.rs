@@ -22,6 +22,8 @@ pub struct StreamDelay {
     pub in_sync: Option<Duration>,
     /// For the newest records of replicas outside of the ISR.
     pub joining: Option<Duration>,
+    /// The shortest time ever, which the two delays leave out.
+    pub round_trip: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,6 +34,7 @@ pub struct FollowerDelay {
     score: u32,
     /// The last delay of its durable streams, however old.
     flush_delay: Option<Duration>,
+    round_trip: Duration,
     /// Reviews without a long flush until it may join again.
     left_out_for: u32,
     /// What `left_out_for` starts at. It doubles while the trouble keeps returning.
@@ -59,6 +62,8 @@ impl SlowFollowers {
         for (id, follower) in &mut self.0 {
             let seen = longest(*id, |it| it.in_sync).or(longest(*id, |it| it.joining));
             follower.flush_delay = seen.or(follower.flush_delay);
+            let round_trip = longest(*id, |it| it.in_sync.and(Some(it.round_trip)));
+            follower.round_trip = round_trip.unwrap_or(follower.round_trip);
         }
         let known = self
             .all()
@@ -117,7 +122,8 @@ impl SlowFollowers {
     }
 
     pub(crate) fn flush_delay(&self, id: BrokerId) -> Option<Duration> {
-        self.0.get(&id)?.flush_delay
+        let follower = self.0.get(&id)?;
+        Some(follower.flush_delay? + follower.round_trip)
     }
 }
 

@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use crate::isr_tracker::FollowerView;
 use klamm_base::ids::{LeaderEpoch, Offset};
 use klamm_base::metadata::Replicas;
-use klamm_storage::AppendError;
+use klamm_storage::{AppendError, SlowRounds};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Observation {
@@ -46,6 +46,8 @@ pub(crate) struct Lead {
     /// The end of what the leader itself may acknowledge.
     pub stored: Offset,
     pub log_end: Offset,
+    /// Of the directory that has the log.
+    pub slow_rounds: SlowRounds,
     pub min_isr: usize,
     /// Which of the two streams of a follower carries the partition.
     pub is_durable: bool,

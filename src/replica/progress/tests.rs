@@ -84,6 +84,7 @@ fn leader(change: impl FnOnce(&mut Lead)) -> Option<Observation> {
         high_watermark: 10,
         stored: 20,
         log_end: 20,
+        slow_rounds: Default::default(),
         min_isr: 2,
         is_durable: false,
         followers: [2, 3].map(view).into(),
@@ -238,6 +239,7 @@ fn flushing(follower: BrokerId, in_sync_ms: Option<u64>, joining_ms: Option<u64>
         is_durable: true,
         in_sync: in_sync_ms.map(Duration::from_millis),
         joining: joining_ms.map(Duration::from_millis),
+        round_trip: Duration::ZERO,
     }
 }
 
@@ -307,6 +309,26 @@ fn leader_transfers_leadership_if_its_disk_is_much_slower_than_a_follower() {
         node.faults.flush_delay = Some(Duration::from_millis(flush_ms));
         assert!(!node.after(seconds - 1, &slow_disk).transfers_leadership);
         assert!(node.after(1, &slow_disk).transfers_leadership, "{flush_ms}");
+    }
+}
+
+#[test]
+fn leader_transfers_leadership_if_all_its_flushes_are_slow() {
+    for (count, total_ms, follower_ms, expected) in [
+        (10, 3000, 1, true),
+        (9, 2700, 1, false),
+        (1, 5000, 1, false),
+        (10, 3000, 100, false),
+    ] {
+        let mut node = Node::default();
+        node.faults.flush_delay = Some(Duration::from_millis(follower_ms));
+        let slow_disk = leader(|lead| {
+            lead.stored = 10;
+            lead.followers[0].log_end = 20;
+            lead.slow_rounds.count = count;
+            lead.slow_rounds.total = Duration::from_millis(total_ms);
+        });
+        assert_eq!(node.after(1, &[slow_disk]).transfers_leadership, expected);
     }
 }
 

@@ -51,7 +51,7 @@ pub(crate) trait Facts {
     fn active_epoch(&self, id: BrokerId) -> Option<i64>;
     /// Whether the broker does not answer large messages.
     fn is_unreached(&self, id: BrokerId) -> bool;
-    /// How long the broker last took to confirm records from its disk.
+    /// How long the broker last took to confirm records from its disk, with the round trip.
     fn flush_delay(&self, id: BrokerId) -> Option<Duration>;
     fn leads(&self, partition: Key) -> bool;
     fn can_create_files(&self, log_dir: &Path) -> bool;
@@ -247,8 +247,10 @@ impl Watch {
             finding.cause = is_over(since, limits.stall).then_some(Cause::Disk);
             finding.transfers_leadership = is_over(since, limits.disk);
         } else if let Some((pending, lead)) = watched.pending.as_ref().zip(lead) {
-            let limit = disk_limit(lead, limits, facts);
-            if pending.disk.is_some_and(|it| is_over(it.since, limit)) {
+            if pending
+                .disk
+                .is_some_and(|it| self.has_slow_disk(lead, it.since, limits, facts))
+            {
                 finding.cause = Some(Cause::Disk);
                 finding.transfers_leadership = true;
             } else {
@@ -260,6 +262,15 @@ impl Watch {
         }
         debug_assert!(!finding.transfers_leadership || finding.cause.is_some());
         finding
+    }
+
+    /// Whether the leader should hand over because of its disk, which a follower has been ahead of since `behind`.
+    fn has_slow_disk(&self, lead: &Lead, behind: Mono, limits: Limits, facts: &impl Facts) -> bool {
+        let slow = fastest_follower(lead, facts).map(|it| it * SLOWER);
+        let limit = slow.map_or(limits.disk, |it| it.clamp(limits.stall / 3, limits.disk));
+        let rounds = lead.slow_rounds;
+        let lasts = rounds.count > 1 && rounds.total >= limits.stall / 2;
+        self.is_over(behind, limit, limits) || (lasts && slow.is_some_and(|it| rounds.mean() >= it))
     }
 
     fn judge_followers(
@@ -302,14 +313,11 @@ impl Watch {
     }
 }
 
-/// How long the leader's disk may be behind a follower. Shared storage slows all replicas at once, and another
-/// leader would not help then.
-fn disk_limit(lead: &Lead, limits: Limits, facts: &impl Facts) -> Duration {
+/// What the leader's disk is compared with. Shared storage slows all replicas at once, and another leader would not
+/// help then.
+fn fastest_follower(lead: &Lead, facts: &impl Facts) -> Option<Duration> {
     let in_sync = lead.followers.iter().filter(|it| it.in_sync);
-    let fastest = in_sync.filter_map(|it| facts.flush_delay(it.id)).min();
-    fastest.map_or(limits.disk, |it| {
-        (it * SLOWER).clamp(limits.stall / 3, limits.disk)
-    })
+    in_sync.filter_map(|it| facts.flush_delay(it.id)).min()
 }
 
 /// What the high watermark waits for. `None` below `min.insync.replicas`, which is reported as such.

@@ -45,7 +45,7 @@ impl Delay {
         let is_done = |it: &mut Timed| it.number == number && it.sent_bytes <= done_bytes;
         if let Some(since) = self.timed.take_if(is_done).and_then(|it| it.since) {
             self.last = now.since(since);
-            self.shortest = Some(self.shortest.unwrap_or(LONGEST_ROUND_TRIP).min(self.last));
+            self.shortest = Some(self.round_trip().min(self.last));
             self.sum += self.last;
             self.count = self.count.saturating_add(1);
         }
@@ -62,7 +62,11 @@ impl Delay {
         let waiting = self.timed.as_ref().and_then(|it| it.since);
         let delay = mean.or(waiting.map(|_| self.last))?;
         let delay = waiting.map_or(delay, |since| delay.max(now.since(since)));
-        Some(delay.saturating_sub(self.shortest.unwrap_or(LONGEST_ROUND_TRIP)))
+        Some(delay.saturating_sub(self.round_trip()))
+    }
+
+    pub fn round_trip(&self) -> Duration {
+        self.shortest.unwrap_or(LONGEST_ROUND_TRIP)
     }
 }
 

@@ -85,14 +85,14 @@ impl Senders {
                 .flatten()
                 .filter_map(|((follower, is_durable, _), sender)| {
                     let sender = sender.upgrade()?;
-                    let locked = sender.try_lock_for(LOCK_WAIT);
-                    let delays = locked.map(|mut it| it.delays.each_mut().map(|it| it.take(now)));
-                    let delays = delays.unwrap_or_default();
+                    let mut locked = sender.try_lock_for(LOCK_WAIT);
+                    let mut delays = locked.as_mut().map(|it| &mut it.delays);
                     Some(StreamDelay {
                         follower,
                         is_durable,
-                        in_sync: delays[IN_SYNC],
-                        joining: delays[JOINING],
+                        in_sync: delays.as_mut().and_then(|it| it[IN_SYNC].take(now)),
+                        joining: delays.as_mut().and_then(|it| it[JOINING].take(now)),
+                        round_trip: delays.map_or(Duration::ZERO, |it| it[IN_SYNC].round_trip()),
                     })
                 });
         delays.collect()

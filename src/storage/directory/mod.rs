@@ -9,6 +9,7 @@
 //!   the unreadable block get an error.
 
 mod checkpoints;
+mod slow_rounds;
 mod verdicts;
 
 use std::io;
@@ -21,6 +22,7 @@ use uuid::Uuid;
 
 use self::checkpoints::Checkpoints;
 pub(super) use self::checkpoints::Offsets;
+pub use self::slow_rounds::SlowRounds;
 use self::verdicts::Verdicts;
 use super::checkpoint::meta_properties;
 use super::file_cache::FileCache;
@@ -61,6 +63,7 @@ pub struct LogDirectory {
     failed_logs: AtomicU64,
     listener: Mutex<Option<OfflineListener>>,
     flushes: FlushMetrics,
+    pub(super) slow_rounds: Mutex<SlowRounds>,
     pub(super) deletions: Deletions,
     pub(super) set_aside: SetAside,
     pub(super) room: Room,
@@ -84,6 +87,7 @@ impl LogDirectory {
             failed_logs: AtomicU64::new(0),
             listener: Mutex::default(),
             flushes: FlushMetrics::default(),
+            slow_rounds: Mutex::default(),
             deletions: Deletions::default(),
             set_aside: SetAside::default(),
             room: Room::default(),
@@ -124,6 +128,10 @@ impl LogDirectory {
     pub(super) fn sync_names(&self) -> Result<(), FileError> {
         let synced = self.disk().sync_dir(&self.path);
         synced.map_err(FileError::io("sync", &self.path))
+    }
+
+    pub fn slow_rounds(&self) -> SlowRounds {
+        *self.slow_rounds.lock()
     }
 
     /// Durations of the directory's flushes.

@@ -95,11 +95,15 @@ pub(super) fn run(
     if flusher.journal.take_upkeep_request() {
         flusher.queue.push_upkeep();
     }
+    let has_written = last.is_some() || !in_segments.is_empty();
     let last = last.filter(|_| in_segments.is_empty());
     sync_segments(flusher, in_segments, syncers);
     let now = Instant::now();
     work.took = now - began;
     choice.record(work, now);
+    if has_written {
+        flusher.directory.slow_rounds.lock().record(work.took);
+    }
     last
 }
 

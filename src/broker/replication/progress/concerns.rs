@@ -66,7 +66,7 @@ pub(super) fn of_followers(broker: &Broker, unreached: &[BrokerId], followers: &
             },
             false => Concern {
                 problem: format!("Node {id} is a slow follower: it delays each write with acks=all to node {own} by {ms} ms, and producers may queue for much longer."),
-                advice: format!("{check} Stopping node {id} ends the delay, if `klamm cluster status --can-stop {id}` permits it."),
+                advice: format!("{check} If only this node is slow, stopping it ends the delay. Check `klamm cluster status --can-stop {id}` first."),
             },
         };
         (id.to_string(), concern)

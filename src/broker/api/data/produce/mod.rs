@@ -324,6 +324,10 @@ impl Produce {
             return Ok((forwarded?, 0));
         }
         let appended = self.append(partition, batch.place, &validated)?;
+        if self.acks == Acks::Leader && cx.broker().has_hung_disk() {
+            // Another broker was elected while the append waited for the disk.
+            return Err(Refusal::of(ErrorCode::NotLeaderOrFollower).into());
+        }
         if is_expired(validated.header(), &config, self.now) {
             cx.session
                 .report(expired(topic.name(), validated.header(), self.now));
