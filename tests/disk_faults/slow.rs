@@ -22,10 +22,15 @@ struct Syncs {
 fn start(set: &[&str]) -> (TestNode, Arc<Syncs>) {
     let syncs = Arc::new(Syncs::default());
     let own = syncs.clone();
+    // The file with the cluster secret is always on the real disk.
+    let data = tempfile::tempdir().unwrap();
+    std::fs::create_dir(data.path().join("metadata")).unwrap();
+    let log_dirs = format!("log.dirs={}", data.path().display());
     let disk = SimulatedDisk::default().with_delay(move |operation, path| {
         let has_records =
             path.ends_with("journal") || path.extension().is_some_and(|it| it == "log");
-        if operation == Operation::Sync && has_records && !path.iter().any(|it| it == "metadata") {
+        let is_metadata = path.starts_with(data.path().join("metadata"));
+        if operation == Operation::Sync && has_records && !is_metadata {
             let running = own.running.fetch_add(1, Relaxed) + 1;
             own.most_at_once.fetch_max(running, Relaxed);
             std::thread::sleep(Duration::from_millis(own.take_ms.load(Relaxed)));
@@ -36,7 +41,7 @@ fn start(set: &[&str]) -> (TestNode, Arc<Syncs>) {
         disk: Arc::new(disk),
         ..Machine::real()
     };
-    let set = [set, &["log.dirs={data}"]].concat();
+    let set = [set, &[&log_dirs]].concat();
     (TestNode::start_on(machine, &set, None), syncs)
 }
 

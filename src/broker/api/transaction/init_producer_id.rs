@@ -12,6 +12,7 @@
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
 use super::fenced_since;
+use crate::api::isolated::ASK_ANOTHER_NODE;
 use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::ErrorCode;
@@ -52,6 +53,10 @@ pub fn handle(cx: &Context, request: InitProducerIdRequest) -> Reply<InitProduce
         id: request.producer_id.0,
         epoch: request.producer_epoch,
     });
+    if cx.session.sent_away.must_leave(cx.broker()) {
+        // New producer ids come from the controller.
+        return Reply::Close(ASK_ANOTHER_NODE);
+    }
     let broker = cx.broker().clone();
     let Some(id) = request.transactional_id else {
         return Reply::later(async move {
