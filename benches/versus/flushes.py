@@ -23,8 +23,11 @@ REPEATS = 8
 FAST = 0.1
 WATCHED_SECONDS = 15
 # A flush, the node whose disk has it, and its seconds. The first node leads.
-STALLS = (("a follower's flushes take 2 s", 2, 2), ("a follower's flush hangs", 2, 30),
-          ("the leader's flush hangs", 0, 30))
+STALLS = (
+    ("a follower's flushes take 2 s", 2, 2),
+    ("a follower's flush hangs", 2, 30),
+    ("the leader's flush hangs", 0, 30),
+)
 
 
 @contextmanager
@@ -161,7 +164,9 @@ def stalls(run: Run, cluster: Cluster) -> None:
                 longest = max(longest, took)
                 fast_since = fast_since if took < FAST else time.monotonic()
                 time.sleep(FAST / 2)
-        print(f"{title:32}longest pause {longest:.1f} s, fast again after {fast_since - began:.1f} s")
+        print(
+            f"{title:32}longest pause {longest:.1f} s, fast again after {fast_since - began:.1f} s"
+        )
         status = [str(run.binary), "cluster", "status", *where]
         wait_for(
             lambda it=status: subprocess.run(it, capture_output=True, check=False).returncode == 0,
