@@ -69,6 +69,30 @@ fn committed(client: &mut Client, group: &str, topic: &str) -> i64 {
 }
 
 #[test]
+fn log_in_an_unusable_directory_is_not_created_where_the_metadata_expects_it() {
+    let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (mut broker, mut client, on_second) = on_two_disks(&[], [first.path(), second.path()]);
+    let moved = (0..6).find(|it| !on_second.contains(it)).unwrap();
+    assert_eq!(write(&mut client, "t", moved, 0), Ok(0));
+    broker.stop();
+
+    let name = format!("t-{moved}");
+    fs::rename(first.path().join(&name), second.path().join(&name)).unwrap();
+    let lock = second.path().join(".lock");
+    fs::remove_file(&lock).unwrap();
+    fs::create_dir(&lock).unwrap();
+    broker.start_again();
+    broker.wait_until_it_says("cannot use a log directory");
+    assert_not_served(&mut Client::connect(broker.address()), "t", moved);
+    broker.stop();
+
+    fs::remove_dir(&lock).unwrap();
+    broker.start_again();
+    let mut client = Client::connect(broker.address());
+    assert_eq!(write(&mut client, "t", moved, 1), Ok(1));
+}
+
+#[test]
 fn partitions_on_a_missing_disk_are_served_when_it_is_back() {
     let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let data = second.path().join("data");

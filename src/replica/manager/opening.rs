@@ -92,7 +92,7 @@ impl ReplicaManager {
             );
             return Err(NoLog::Aside);
         }
-        if !is_new && self.may_be_missing(directory) {
+        if !is_new && self.may_be_missing(name, directory) {
             return Err(NoLog::Missing);
         }
         match self.logs.create_log(name, Some(id), config, now) {
@@ -119,13 +119,14 @@ impl ReplicaManager {
     }
 
     /// Whether an existing partition's log may be in an unavailable directory. `directory` is its
-    /// directory according to the metadata, if known.
-    fn may_be_missing(&self, directory: Option<Uuid>) -> bool {
+    /// directory according to the metadata, if known. That is wrong if the disks went back to before a move.
+    fn may_be_missing(&self, name: &TopicPartition, directory: Option<Uuid>) -> bool {
         let is_here = || {
             self.logs
                 .directories()
                 .any(|online| Some(online.id()) == directory)
         };
-        !self.logs.unusable_directories().is_empty() && !is_here()
+        !self.logs.unusable_directories().is_empty()
+            && (!is_here() || self.logs.is_in_unusable_directory(name))
     }
 }

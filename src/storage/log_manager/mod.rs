@@ -158,6 +158,17 @@ impl LogManager {
         &self.unusable
     }
 
+    /// Whether an unusable directory can still be read, and has a log of this name.
+    pub fn is_in_unusable_directory(&self, name: &TopicPartition) -> bool {
+        let has_it = |dir: &UnusableDirectory| {
+            let path = dir.path.join(crate::names::log_dir_name(name));
+            self.directories()
+                .next()
+                .is_some_and(|it| it.disk().exists(&path))
+        };
+        self.unusable.iter().any(has_it)
+    }
+
     /// Set-aside logs that were found at start and contain a topic ID: topic ID, partition number
     /// and path.
     pub fn logs_put_aside(&self) -> impl Iterator<Item = (TopicId, i32, &Path)> {
