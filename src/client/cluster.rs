@@ -6,6 +6,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
@@ -38,6 +39,8 @@ pub struct Client {
     compares_cluster_ids: bool,
     /// See [`Self::beside_its_node`].
     is_beside_node: bool,
+    /// The login may not describe `__consumer_offsets`.
+    pub(crate) hides_offsets_topic: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -122,6 +125,7 @@ impl Client {
             inside: None,
             compares_cluster_ids: false,
             is_beside_node: false,
+            hides_offsets_topic: AtomicBool::new(false),
             state: Mutex::default(),
         }
     }
@@ -153,6 +157,7 @@ impl Client {
             inside: Some(inside),
             compares_cluster_ids: false,
             is_beside_node: false,
+            hides_offsets_topic: AtomicBool::new(false),
             state: Mutex::default(),
         }
     }
@@ -172,6 +177,7 @@ impl Client {
             bootstrap: self.bootstrap.clone(),
             inside: self.inside.clone(),
             // The bootstrap servers may be down by now.
+            hides_offsets_topic: AtomicBool::new(false),
             state: Mutex::new(State {
                 brokers: state.brokers.clone(),
                 cluster_id: state.cluster_id.clone(),

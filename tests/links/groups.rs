@@ -1,6 +1,7 @@
 //! The offsets of groups follow the source.
 
 use super::*;
+use crate::support::cluster::Cluster;
 use crate::transactions::by_hand::{Speaks, Txn};
 
 #[test]
@@ -92,4 +93,24 @@ fn a_group_cannot_move_with_an_offset_that_the_source_has_deleted() {
     );
     target.at.ok("group delete-offsets g --topic t");
     target.at.ok("link status old --group g");
+}
+
+#[test]
+fn list_of_groups_is_incomplete_while_a_coordinator_is_missing() {
+    let mut cluster = Cluster::start(4, &["offsets.topic.replication.factor=1"]);
+    cluster.runs("topic create t");
+    assert_eq!(cluster.coordinator(0, "g").commit("g", "t", 0), None);
+    let address = cluster.nodes[0].bootstrap().parse().unwrap();
+    let client = klamm_client::Client::new(vec![address], Default::default());
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let is_complete = || {
+        let all = runtime.block_on(client.offsets_of_groups(&|_| true));
+        all.is_ok_and(|it| it.error.is_none())
+    };
+    cluster.wait_for("all groups", || is_complete().then_some(()));
+    cluster.nodes[3].stop();
+    cluster.wait_for("three brokers", || {
+        (cluster.metadata_at(0, None)?.brokers.len() == 3).then_some(())
+    });
+    assert!(!is_complete());
 }

@@ -1,6 +1,7 @@
 //! Reads the offsets of many groups at once, and commits the copies.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
 
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::offset_commit_request::{
@@ -19,7 +20,8 @@ use crate::coordinator::Coordinated;
 use crate::group::group_id;
 use crate::group::offsets::{GROUPS, NAMES, coordinator_moved};
 use klamm_base::ErrorCode;
-use klamm_base::ids::{BrokerId, NO_LEADER_EPOCH, Offset, TopicId};
+use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
+use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicId};
 use klamm_base::tasks::{join_all, try_join_all};
 use klamm_network::connection::{ClientError, Connection};
 use klamm_protocol::links::COPY_TAG;
@@ -70,16 +72,29 @@ pub struct CopiedOffset {
     pub metadata: StrBytes,
 }
 
+struct Coordinators {
+    brokers: Vec<BrokerId>,
+    /// Of the partitions of `__consumer_offsets`. Empty if it does not exist, or is hidden.
+    leaders: Vec<(Option<BrokerId>, LeaderEpoch)>,
+}
+
+impl Coordinators {
+    /// Whether each group had one of these brokers as its coordinator until `later`.
+    fn cover_all_groups(&self, later: &Self) -> bool {
+        let mut leaders = self.leaders.iter().map(|(leader, _)| leader);
+        self.leaders == later.leaders
+            && leaders.all(|it| it.is_some_and(|id| self.brokers.contains(&id)))
+    }
+}
+
 impl Client {
     /// Each broker lists the groups that it coordinates, and is then asked for their offsets.
     pub async fn offsets_of_groups(
         &self,
         is_wanted: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<AllOffsets, ClientError> {
-        let brokers = self.metadata(Topics::None, false).await?.brokers;
-        let asked = brokers
-            .keys()
-            .map(|id| self.offsets_at_broker(*id, is_wanted));
+        let before = self.coordinators().await?;
+        let asked = (before.brokers.iter()).map(|id| self.offsets_at_broker(*id, is_wanted));
         let mut all = AllOffsets::default();
         for answer in join_all(asked).await {
             match answer {
@@ -91,7 +106,30 @@ impl Client {
                 Err(error) => all.error = Some(error),
             }
         }
+        // No broker reports the groups of a partition without a leader, not even with an error.
+        if all.error.is_none() && !before.cover_all_groups(&self.coordinators().await?) {
+            let code = ErrorCode::CoordinatorNotAvailable;
+            all.error = Some(ClientError::refused("the list of groups", code));
+        }
         Ok(all)
+    }
+
+    async fn coordinators(&self) -> Result<Coordinators, ClientError> {
+        // The broker would log each further denial.
+        let topics = match self.hides_offsets_topic.load(Relaxed) {
+            true => Topics::None,
+            false => Topics::Named(&[CONSUMER_OFFSETS]),
+        };
+        let metadata = self.metadata(topics, false).await?;
+        let topic = metadata.topics.get(CONSUMER_OFFSETS);
+        if topic.is_some_and(|it| it.error == Some(ErrorCode::TopicAuthorizationFailed)) {
+            self.hides_offsets_topic.store(true, Relaxed);
+        }
+        let partitions = topic.iter().flat_map(|it| &it.partitions);
+        Ok(Coordinators {
+            leaders: partitions.map(|it| (it.leader, it.leader_epoch)).collect(),
+            brokers: metadata.brokers.keys().copied().collect(),
+        })
     }
 
     /// Like [`Self::offsets_of_groups`], but waits for coordinators that are loading or moving.
