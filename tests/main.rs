@@ -32,3 +32,4 @@ mod storage_interop;
 mod tidy;
 mod tls;
 mod transactions;
+mod unread;

@@ -19,6 +19,7 @@ pub mod request_memory;
 pub mod response_memory;
 pub mod restores;
 pub mod transactions;
+pub mod unread;
 pub mod upkeep;
 
 use std::sync::Arc;
@@ -104,6 +105,7 @@ pub struct Broker {
     pub transactions: Transactions,
 
     pub doctor: doctor::Doctor,
+    pub holds: unread::Holds,
     pub front: front::Front,
     pub epoch_searches: Mutex<epoch_search::EpochSearches>,
 }

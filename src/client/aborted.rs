@@ -5,7 +5,6 @@
 //! producer's records from the first offset of such a transaction up to its abort marker.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use klamm_base::ids::{Offset, ProducerId};
 use klamm_protocol::record::batch::BatchHeader;
@@ -58,38 +57,6 @@ impl AbortedTransactions {
             return true;
         }
         header.is_transactional() && self.open.contains(&header.producer_id)
-    }
-}
-
-/// A batch of a transaction. A broker tells a consumer of uncommitted records no more than these.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TransactionStep {
-    Records {
-        producer: ProducerId,
-        offsets: Range<Offset>,
-    },
-    End {
-        producer: ProducerId,
-        is_aborted: bool,
-    },
-}
-
-impl TransactionStep {
-    pub(crate) fn of(batch: &DecodedBatch) -> Option<Self> {
-        let (header, producer) = (&batch.header, batch.header.producer_id);
-        if !header.is_transactional() {
-            return None;
-        }
-        Some(if header.is_control() {
-            let is_aborted = ends_in_abort(batch);
-            Self::End {
-                producer,
-                is_aborted,
-            }
-        } else {
-            let offsets = header.base_offset..header.next_offset();
-            Self::Records { producer, offsets }
-        })
     }
 }
 

@@ -130,8 +130,11 @@ async fn nodes(
         return Ok((None, addresses.map(|at| (None, at.clone())).collect()));
     }
     let metadata = client.metadata(crate::cluster::Topics::None, false).await?;
-    let registered = client.registered_nodes().await?.into_iter();
-    let nodes = registered.map(|(id, node)| (Some(id), node.broker.address));
+    let (registered, hidden) = client.visible_nodes().await?;
+    notes.extend(hidden.map(|why| format!("Not all nodes were asked: {why}.")));
+    let nodes = registered
+        .into_iter()
+        .map(|(id, node)| (Some(id), node.broker.address));
     Ok((metadata.cluster_id, nodes.collect()))
 }
 

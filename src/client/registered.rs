@@ -7,11 +7,12 @@ use kafka_protocol::messages::DescribeClusterRequest;
 
 use super::cluster::{Client, Topics};
 use super::metadata::Broker;
+use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::{Roles, Voting};
 use klamm_network::connection::Address;
 use klamm_network::connection::ClientError;
-use klamm_protocol::voters::ALL_NODES_TAG;
+use klamm_protocol::voters::{ALL_NODES_TAG, HIDDEN_NODES_TAG};
 
 /// First version that also returns fenced brokers (KIP-1073).
 const FENCED: i16 = 2;
@@ -71,13 +72,28 @@ impl Client {
     }
 
     /// Returns all registered nodes, also those that hold no partitions.
+    /// Fails if running nodes lack the listener of this client, because they would seem to be stopped.
     pub async fn registered_nodes(&self) -> Result<BTreeMap<BrokerId, Registered>, ClientError> {
+        match self.visible_nodes().await? {
+            (nodes, None) => Ok(nodes),
+            (_, Some(why)) => Err(ClientError::refused_with(
+                "the nodes of the cluster",
+                ErrorCode::PolicyViolation,
+                Some(&why),
+            )),
+        }
+    }
+
+    /// The registered nodes that have the listener of this client, and a sentence about running ones that lack it.
+    pub(crate) async fn visible_nodes(
+        &self,
+    ) -> Result<(BTreeMap<BrokerId, Registered>, Option<String>), ClientError> {
         let connection = self.any().await?;
         let version = connection.version_of::<DescribeClusterRequest>();
         let Some(version) = version.ok().filter(|version| *version >= FENCED) else {
             let brokers = self.metadata(Topics::None, false).await?.brokers;
             let active = |(id, broker)| (id, Registered::new(broker, false, &[]));
-            return Ok(brokers.into_iter().map(active).collect());
+            return Ok((brokers.into_iter().map(active).collect(), None));
         };
         let request = DescribeClusterRequest::default()
             .with_endpoint_type(1)
@@ -103,6 +119,8 @@ impl Client {
                 Registered::new(broker, b.is_fenced, codes.map_or(&[][..], |it| &it[..])),
             )
         });
-        Ok(brokers.collect())
+        let hidden = response.unknown_tagged_fields.get(&HIDDEN_NODES_TAG);
+        let hidden = hidden.map(|text| String::from_utf8_lossy(text).into_owned());
+        Ok((brokers.collect(), hidden))
     }
 }

@@ -35,19 +35,12 @@ const CALLS_PER_USER: usize = 4;
 /// Most skipped letters whose reasons an answer lists.
 const REASONS_MAX: usize = 20;
 
-/// The calls that run now.
+/// The principal of each call that runs now.
 #[derive(Default)]
-pub struct Calls(Mutex<Vec<Call>>);
-
-#[derive(Clone, PartialEq)]
-struct Call {
-    principal: String,
-    /// The group whose letters it sends. Two such calls would send records twice.
-    sends_for: Option<String>,
-}
+pub struct Calls(Mutex<Vec<String>>);
 
 /// Ends a call when it is dropped.
-struct Admitted(Arc<Calls>, Call);
+struct Admitted(Arc<Calls>, String);
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -78,16 +71,17 @@ async fn redrive(
     let on_progress = if execute { Read } else { Describe };
     check_group(&caller, on_progress, &progress_group(&group))?;
     let from = caller.client().dead_letter_topic(&group).await?;
-    let from = from.ok_or_else(|| Error::new(404, format!("group {group} has no {TOPIC_KEY}")))?;
+    let from =
+        from.ok_or_else(|| Error::new(404, format!("the {TOPIC_KEY} of group {group} is empty")))?;
     check_topic(&caller, Read, &from)?;
 
     let asked: RedriveRequest = request.json().await?;
-    let sends_for = execute.then(|| group.clone());
     let options = RedriveOptions {
         group,
         execute,
         forget_skipped: execute && asked.forget_skipped,
         read_max_bytes: READ_BYTES,
+        skipped_jobs: false,
     };
     let session = caller.session.clone();
     let work = async move |client: Arc<Client>| {
@@ -106,7 +100,7 @@ async fn redrive(
         answer["unwritable"] = json!(unwritable.collect::<Vec<_>>());
         Ok(response::json(&answer))
     };
-    on_thread(calls, caller, sends_for, work).await
+    on_thread(calls, caller, work).await
 }
 
 /// An error is a part of the answer, because the records before it were sent.
@@ -158,13 +152,9 @@ async fn work_for_a_while(run: &mut Redrive, asked: RedriveRequest) -> Value {
 pub async fn on_thread<T: Send + 'static>(
     calls: Arc<Calls>,
     caller: Arc<Caller>,
-    sends_for: Option<String>,
     work: impl AsyncFnOnce(Arc<Client>) -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    let admitted = calls.admit(Call {
-        principal: caller.session.principal().to_string(),
-        sends_for,
-    })?;
+    let admitted = calls.admit(caller.session.principal().to_string())?;
     let runtime = Handle::current();
     let answer = compute(move || {
         let _admitted = admitted;
@@ -185,24 +175,16 @@ fn explained(error: RedriveError) -> Error {
 }
 
 impl Calls {
-    fn admit(self: Arc<Self>, call: Call) -> Result<Admitted, Error> {
+    fn admit(self: Arc<Self>, principal: String) -> Result<Admitted, Error> {
         let mut running = self.0.lock();
-        if let Some(group) = &call.sends_for
-            && running.iter().any(|it| it.sends_for == call.sends_for)
-        {
-            let why = format!(
-                "the dead letters of group {group} are being sent back already; try again in a moment"
-            );
-            return Err(Error::new(409, why));
-        }
-        let own = running.iter().filter(|it| it.principal == call.principal);
+        let own = running.iter().filter(|it| **it == principal);
         if running.len() >= CALLS_MAX || own.count() >= CALLS_PER_USER {
             let why = "too many calls read dead letters on this node; try again in a moment";
             return Err(Error::new(429, why));
         }
-        running.push(call.clone());
+        running.push(principal.clone());
         drop(running);
-        Ok(Admitted(self, call))
+        Ok(Admitted(self, principal))
     }
 }
 
@@ -219,30 +201,16 @@ impl Drop for Admitted {
 mod tests {
     use super::*;
 
-    fn admit(calls: &Arc<Calls>, user: &str, sends_for: Option<&str>) -> Result<Admitted, u32> {
-        let call = Call {
-            principal: user.into(),
-            sends_for: sends_for.map(str::to_owned),
-        };
-        calls.clone().admit(call).map_err(|error| error.code)
-    }
-
-    #[test]
-    fn letters_of_a_group_are_sent_by_one_call_at_a_time() {
-        let calls = Arc::default();
-        let first = admit(&calls, "ann", Some("g")).unwrap();
-        assert_eq!(admit(&calls, "bob", Some("g")).err(), Some(409));
-        assert!(admit(&calls, "bob", Some("h")).is_ok());
-        drop(first);
-        assert!(admit(&calls, "bob", Some("g")).is_ok());
+    fn admit(calls: &Arc<Calls>, user: &str) -> Result<Admitted, Error> {
+        calls.clone().admit(user.into())
     }
 
     #[test]
     fn one_user_cannot_take_all_calls() {
         let calls = Arc::default();
-        let admitted = (0..CALLS_MAX).map(|_| admit(&calls, "ann", None));
+        let admitted = (0..CALLS_MAX).map(|_| admit(&calls, "ann"));
         let admitted: Vec<_> = admitted.flatten().collect();
         assert_eq!(admitted.len(), CALLS_PER_USER);
-        assert!(admit(&calls, "bob", None).is_ok());
+        assert!(admit(&calls, "bob").is_ok());
     }
 }

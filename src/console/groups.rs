@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use crate::state::{Console, required};
 use crate::topics::partitions_of;
+use klamm_base::config::group::dead_letter_topic;
 use klamm_base::ids::TopicPartition;
 use klamm_base::lag::Age;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
@@ -107,7 +108,7 @@ pub async fn describe(console: Arc<Console>, request: Request) -> Result<Respons
             let entries = caller.client().describe_configs(&resource, false).await?;
             let letters = entries.iter().find(|it| it.name == TOPIC_KEY);
             let letters = letters.and_then(|it| it.value.as_deref());
-            all["dead_letter_topic"] = json!(letters.filter(|it| !it.is_empty()));
+            all["dead_letter_topic"] = json!(dead_letter_topic(&name, letters));
             let of_shares = |entry: &&ConfigEntry| {
                 entry.name.starts_with("share.") || entry.name.starts_with("errors.")
             };

@@ -31,7 +31,7 @@ pub async fn list(calls: Arc<Calls>, request: Request) -> Result<Response, Error
             copy.add_dead_letters(client).await;
             Ok(copy)
         };
-        match on_thread(calls, caller, None, counting).await {
+        match on_thread(calls, caller, counting).await {
             Ok(complete) => diagnosis = complete,
             Err(error) => diagnosis
                 .gaps

@@ -24,6 +24,7 @@ use klamm_protocol::record::builder::{self, BatchBuilder};
 use klamm_protocol::record::compression::Codec;
 use klamm_protocol::record::control::EndTransactionMarker;
 
+use super::growth::Growth;
 use super::loader::Loaded;
 use super::log::{Authority, CoordinatorLog};
 use super::mailbox::Reply;
@@ -48,6 +49,7 @@ pub struct Place<L> {
     /// Longest time that a reply waits for its commit (`offsets.commit.timeout.ms`).
     pub write_timeout: Duration,
     pub events: Arc<Events>,
+    pub growth: Arc<Growth>,
 }
 
 impl<L> Clone for Place<L> {
@@ -58,6 +60,7 @@ impl<L> Clone for Place<L> {
             clock: self.clock.clone(),
             write_timeout: self.write_timeout,
             events: self.events.clone(),
+            growth: self.growth.clone(),
         }
     }
 }
@@ -70,6 +73,8 @@ pub struct Active<S: Shard, L> {
     held: HashMap<RequestId, Option<Reply<S::Response>>, RandomState>,
     last_id: u64,
     next_offset: Offset,
+    /// The part of the shard's growth that was reported.
+    grown_by: usize,
     /// Records that were replayed but not appended yet.
     open: BatchBuilder,
     /// Replies to park when the open batch is appended.
@@ -88,6 +93,7 @@ impl<S: Shard, L: CoordinatorLog> Active<S, L> {
             held: HashMap::default(),
             last_id: 0,
             next_offset: loaded.next_offset,
+            grown_by: 0,
             open: BatchBuilder::new(Codec::None),
             decided: Vec::new(),
             parked: ParkedReplies::default(),
@@ -232,6 +238,7 @@ impl<S: Shard, L: CoordinatorLog> Active<S, L> {
                     self.shard.replay(
                         Position {
                             offset,
+                            timestamp: at.wall_ms,
                             transaction: None,
                         },
                         record,
@@ -322,6 +329,7 @@ impl<S: Shard, L: CoordinatorLog> Active<S, L> {
                 self.shard.replay(
                     Position {
                         offset,
+                        timestamp: at.wall_ms,
                         transaction: Some(producer.id),
                     },
                     record,
@@ -367,6 +375,8 @@ impl<S: Shard, L: CoordinatorLog> Active<S, L> {
     /// Appends the open batch and parks its replies until the new log end is committed.
     pub fn flush(&mut self) -> Result<(), ErrorCode> {
         self.append_open()?;
+        let before = std::mem::replace(&mut self.grown_by, self.shard.grown_by());
+        self.place.growth.add(self.grown_by - before);
         let deadline = self.place.clock.mono() + self.place.write_timeout;
         self.parked.park(
             self.next_offset,

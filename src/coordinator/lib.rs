@@ -17,6 +17,7 @@
 
 pub mod active;
 pub mod group;
+pub mod growth;
 pub mod loader;
 pub mod log;
 pub mod mailbox;

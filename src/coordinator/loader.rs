@@ -15,6 +15,7 @@ use klamm_protocol::record::compression::{Codec, decompress, with_buffer};
 use klamm_protocol::record::control::EndTransactionMarker;
 use klamm_protocol::record::records::records;
 
+use super::growth::Growth;
 use super::log::CoordinatorLog;
 use super::shard::{Position, Shard};
 
@@ -39,6 +40,7 @@ pub fn load<S: Shard, L: CoordinatorLog>(
     log: &L,
     shard: &mut S,
     stop: &CancellationToken,
+    growth: &Growth,
 ) -> Result<Option<Loaded>, ErrorCode> {
     let mut replay = Replay {
         shard,
@@ -46,6 +48,7 @@ pub fn load<S: Shard, L: CoordinatorLog>(
         loaded: Loaded::default(),
         warned: HashSet::new(),
     };
+    let mut load = growth.begin_load();
     let mut from = log.extent()?.start;
     while from < log.extent()?.end {
         if stop.is_cancelled() {
@@ -59,6 +62,7 @@ pub fn load<S: Shard, L: CoordinatorLog>(
                 ErrorCode::CorruptMessage
             })?;
             replay.batch(&batch, from);
+            load.grown_to(replay.shard.grown_by());
             from = from.max(batch.header.next_offset());
         }
         if from == before {
@@ -124,6 +128,7 @@ impl<S: Shard, L: CoordinatorLog> Replay<'_, S, L> {
                 Ok(decoded) => self.shard.replay(
                     Position {
                         offset: record.offset,
+                        timestamp: batch.header.max_timestamp,
                         transaction,
                     },
                     decoded,

@@ -125,6 +125,7 @@ impl<S: Shard + ?Sized> Effects<S> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     pub offset: Offset,
+    pub timestamp: TimestampMs,
     /// The producer of the record's transaction. The record takes effect only when a marker commits
     /// it.
     pub transaction: Option<ProducerId>,
@@ -171,6 +172,11 @@ pub trait Shard: Send + 'static {
     fn next_deadline(&self) -> Option<Mono>;
     /// Handles expired timers. Called again while [`Shard::next_deadline`] has passed.
     fn on_time(&mut self, at: &At) -> Effects<Self>;
+
+    /// About the bytes that records have added to the state. Removals do not lower it.
+    fn grown_by(&self) -> usize {
+        0
+    }
 
     /// The events of the latest decision. They are recorded when its records are committed.
     fn take_events(&mut self) -> Vec<Event> {

@@ -14,6 +14,7 @@ use kafka_protocol::protocol::StrBytes;
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
 
+use super::growth::Growth;
 use super::log::CoordinatorLog;
 use super::mailbox::{Mailbox, client_error};
 use super::runtime::{self, Place};
@@ -52,6 +53,7 @@ pub struct Shards<S: Shard> {
     clock: ClusterClock,
     events: Arc<Events>,
     restarter: Restarter,
+    pub(crate) growth: Arc<Growth>,
 }
 
 impl<S: Shard> Shards<S> {
@@ -63,6 +65,7 @@ impl<S: Shard> Shards<S> {
             clock,
             events: Arc::default(),
             restarter: Restarter::default(),
+            growth: Arc::default(),
         }
     }
 
@@ -118,6 +121,7 @@ impl<S: Shard> Shards<S> {
             clock: self.clock.clone(),
             write_timeout,
             events: self.events.clone(),
+            growth: self.growth.clone(),
         };
         let stop = CancellationToken::new();
         let mailbox = runtime::start(place, new_shard, stop.clone(), &self.restarter);

@@ -88,6 +88,7 @@ pub(super) fn assemble(
         publishing: Mutex::default(),
         failovers: Default::default(),
         doctor: Default::default(),
+        holds: Default::default(),
         front: Default::default(),
         epoch_searches: Default::default(),
         clock,

@@ -69,7 +69,7 @@ pub enum StartError {
     #[error("{0}")]
     NotAdmitted(String),
     #[error("{0}")]
-    MoreOpen(String),
+    LessSafe(String),
     #[error("{0}")]
     Rejected(#[from] Rejection),
     #[error("{0}. {advice}", advice = crate::advertised::ADVICE)]
@@ -120,7 +120,7 @@ impl StartError {
 impl From<ApiError> for StartError {
     fn from(error: ApiError) -> Self {
         if error.code == ErrorCode::PolicyViolation {
-            return StartError::MoreOpen(error.message.unwrap_or_default().to_string());
+            return StartError::LessSafe(error.message.unwrap_or_default().to_string());
         }
         StartError::Join(format!(
             "{:?}: {}",

@@ -44,7 +44,7 @@ pub fn check(disk: &dyn Disk, settings: Settings) -> Result<Settings, StartError
     let now = Protection::of(&settings);
     if !config.cluster.security_downgrade_enable {
         let checked = now.check_against_last_start(&last);
-        checked.map_err(StartError::MoreOpen)?;
+        checked.map_err(StartError::LessSafe)?;
     }
     let used = last.node_listener();
     Ok(

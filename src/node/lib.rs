@@ -32,6 +32,7 @@ mod others;
 mod stages;
 mod standing;
 mod start;
+mod unread;
 mod unused;
 
 use std::net::SocketAddr;

@@ -147,7 +147,8 @@ impl Observed {
         };
         self.collect_partitions(out, is_stuck);
         self.collect_cleaner(out);
-        out.groups(runtime.block_on(broker.group_gauges()));
+        let (groups, left_out) = runtime.block_on(broker.group_gauges());
+        out.groups(groups, left_out);
         out.links(runtime.block_on(self.links.gauges()));
         if let Some(gauges) = self.tier.gauges() {
             out.bucket(&gauges);

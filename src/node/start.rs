@@ -18,6 +18,7 @@ use super::advertised::Watch;
 use super::audit::Audit;
 use super::identity::{self, Identity};
 use super::listening::{Sockets, bind, serve};
+use super::unread;
 use super::unused::Existing;
 use super::{
     Launch, METADATA_DIR, Node, StartError, assembly, copies, data_dirs, error, joining,
@@ -354,9 +355,13 @@ impl Start {
         self.listen_for_recall(&broker, &config);
         self.spawn_tasks(&broker, epoch, own, registration, places);
         let upkeep = stages::start_upkeep(&broker)?;
-        broker.wait_for_published_protection().await;
+        broker.wait_for_published_defaults().await;
         let listening = early.unwrap_or_else(serve);
         tier.use_client(listening.links.client());
+        let client = Arc::new(listening.links.client());
+        self.restarting("unread-records", &broker, move |broker, stop| {
+            unread::run(broker, client.clone(), stop)
+        });
         if let Some(audit) = audit.clone() {
             let client = Arc::new(listening.links.client());
             self.restarting("audit-copy", &broker, move |_, stop| {
@@ -442,6 +447,11 @@ impl Start {
         self.restarting("agreement", broker, agreement::run);
         self.restarting("event-copies", broker, events::copy);
         self.restarting("doctor", broker, klamm_broker::doctor::rounds::run);
+        self.restarting(
+            "idle-groups",
+            broker,
+            klamm_broker::unread::idle_groups::run,
+        );
         self.restarting("standing", broker, standing::report);
         self.restarting("node-search", broker, move |broker, stop| {
             others::return_to(broker, places.clone(), stop)

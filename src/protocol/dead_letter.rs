@@ -13,7 +13,7 @@ pub const HEADERS: [&str; 7] = [
     "topic.id",
 ];
 
-/// The header `message` of a job that an operator has skipped.
+/// The header `message` of a job that an operator has skipped. It is sent back only on request.
 pub const SKIPPED: &str = "Offset skipped by an operator.";
 /// The header `message` of a scheduled job that an operator has cancelled. It is not sent back with the others.
 pub const CANCELLED: &str = "Offset cancelled by an operator.";
@@ -26,4 +26,9 @@ pub fn is_header_of_broker(name: &[u8]) -> bool {
 /// The group that stores which dead letters of `group` were sent back.
 pub fn progress_group(group: &str) -> String {
     format!("klamm-redrive-{group}")
+}
+
+/// The same for the letters of the jobs that an operator has skipped.
+pub fn progress_group_of_skipped(group: &str) -> String {
+    format!("klamm-redrive-{group}:skipped")
 }

@@ -12,6 +12,8 @@ fields! {
         group: Option<StrBytes>,
         /// Leaves out transactions, because only the coordinator of the group is asked.
         is_for_coordinator: bool,
+        /// Asks only for `holds`.
+        [tag 0] wants_only_holds: bool,
     }
 
     /// A partition in which the requested group has unread records, or may have some.
@@ -30,6 +32,17 @@ fields! {
     DeadLetterQueue {
         group: StrBytes,
         topic: StrBytes,
+    }
+
+    /// Expired records of a partition that retention keeps for a group.
+    HeldRecords {
+        topic: StrBytes,
+        partition: i32,
+        /// `None` if the groups are unknown, or if the caller may not describe this one.
+        group: Option<StrBytes>,
+        offsets: i64,
+        /// On the disk of each replica.
+        bytes: i64,
     }
 
     DescribeProblemsResponse {
@@ -51,6 +64,9 @@ fields! {
         /// The topics of the requested group; `None` if this node does not have the group.
         group_topics: Option<Vec<StrBytes>>,
         waiting: Vec<WaitingPartition>,
+        [tag 0] holds: Vec<HeldRecords>,
+        /// The groups that were not checked, because they have been idle for long.
+        [tag 1] idle_groups: i64,
     }
 
     WantedPartition {
@@ -111,7 +127,7 @@ fields! {
         open_producer_id: i64 = -1,
         /// The timestamp of that producer's last record.
         open_timestamp: i64,
-        /// −1 if nothing is deleted for its age.
+        /// −1 if no unread record is deleted for its age.
         retention_ms: i64 = -1,
         retention_bytes: i64 = -1,
         /// With the records that are only in the bucket.

@@ -10,7 +10,7 @@ use bytes::{Buf, BufMut, Bytes, TryGetError};
 use uuid::Uuid;
 
 use super::outbox::Outbox;
-use klamm_base::ids::{LeaderEpoch, Offset, TopicId};
+use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs, TopicId};
 
 /// Names a partition within one stream. Each [`ToLeader::Start`] has a new one, so messages about an
 /// earlier position or leader epoch are recognized.
@@ -31,6 +31,7 @@ const IS_JOINING: u8 = 2;
 const IS_THROTTLED: u8 = 4;
 const IS_EXEMPT: u8 = 1;
 const HAS_PURGED_TO: u8 = 2;
+const HAS_ARRIVAL: u8 = 4;
 
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidMessage {
@@ -52,6 +53,8 @@ pub struct Open {
     pub heartbeat_ms: i32,
     /// Which of the follower's `num.replica.fetchers` this is.
     pub fetcher: u8,
+    /// The follower can read the arrival time of records. Release 0.6 cannot.
+    pub reads_arrival: bool,
 }
 
 /// What a follower has of a partition, and how it wants the rest.
@@ -115,6 +118,8 @@ pub enum Content {
         log_start: Offset,
         /// Compaction has removed tombstones or markers below this offset.
         purged_to: Option<Offset>,
+        /// For a follower outside of the ISR: none of the records arrived at the leader after this time.
+        arrival: Option<TimestampMs>,
         /// No throttle applies to these records.
         is_exempt: bool,
     },
@@ -153,9 +158,8 @@ impl Open {
             out.put_u8(self.is_durable.into());
             out.put_i32(self.window);
             out.put_i32(self.heartbeat_ms);
-            if self.fetcher > 0 {
-                out.put_u8(self.fetcher);
-            }
+            out.put_u8(self.fetcher);
+            out.put_u8(self.reads_arrival.into());
         });
     }
 
@@ -167,6 +171,7 @@ impl Open {
                 window: frame.try_get_i32()?,
                 heartbeat_ms: frame.try_get_i32()?,
                 fetcher: frame.try_get_u8().unwrap_or(0),
+                reads_arrival: frame.try_get_u8().unwrap_or(0) != 0,
             }),
             kind => Err(InvalidMessage::Kind(kind)),
         }
@@ -304,13 +309,21 @@ impl Content {
                 high_watermark,
                 log_start,
                 purged_to,
+                arrival,
                 is_exempt,
             } => {
                 out.put_i64(*high_watermark);
                 out.put_i64(*log_start);
-                out.put_u8(flag(*is_exempt, IS_EXEMPT) | flag(purged_to.is_some(), HAS_PURGED_TO));
+                out.put_u8(
+                    flag(*is_exempt, IS_EXEMPT)
+                        | flag(purged_to.is_some(), HAS_PURGED_TO)
+                        | flag(arrival.is_some(), HAS_ARRIVAL),
+                );
                 if let Some(offset) = purged_to {
                     out.put_i64(*offset);
+                }
+                if let Some(time) = arrival {
+                    out.put_i64(*time);
                 }
                 out.expect(records);
                 out.put_slice(records);
@@ -339,10 +352,12 @@ impl Content {
                 let log_start = frame.try_get_i64()?;
                 let flags = frame.try_get_u8()?;
                 let purged_to = (flags & HAS_PURGED_TO != 0).then(|| frame.try_get_i64());
+                let arrival = (flags & HAS_ARRIVAL != 0).then(|| frame.try_get_i64());
                 Ok(Self::Records {
                     high_watermark,
                     log_start,
                     purged_to: purged_to.transpose()?,
+                    arrival: arrival.transpose()?,
                     is_exempt: flags & IS_EXEMPT != 0,
                     records: frame,
                 })
@@ -382,6 +397,7 @@ mod tests {
     #[test]
     fn messages_of_followers_are_read_as_written_and_only_if_complete() {
         let open = Open {
+            reads_arrival: true,
             fetcher: 0,
             broker_epoch: 7,
             is_durable: true,
@@ -427,6 +443,7 @@ mod tests {
             high_watermark: 5,
             log_start: 2,
             purged_to,
+            arrival: (length > 0).then_some(1 << 40),
             is_exempt,
         };
         let contents = [

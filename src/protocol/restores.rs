@@ -63,8 +63,8 @@ fields! {
         /// The number of offsets in all partitions.
         offsets: i64,
         configs: Vec<Setting>,
-        /// Retention will delete the restored records from before this time at once.
-        expired_before_ms: Option<i64>,
+        /// Always null, because restored records arrive at their restore.
+        reserved_time: Option<i64>,
         /// All records that were acknowledged before this time are restored; 0 if that is unknown.
         complete_ms: i64,
         /// Always false.

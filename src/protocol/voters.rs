@@ -10,6 +10,9 @@ use super::fields::{api, fields};
 /// partitions, too. In each broker of the response, it has the codes of its `Roles` and its `Voting`.
 pub const ALL_NODES_TAG: i32 = 10_000;
 
+/// In the response to such a request: a sentence that names the running brokers without the client's listener.
+pub const HIDDEN_NODES_TAG: i32 = 10_001;
+
 fields! {
     AlterVoterRequest {
         node_id: i32,

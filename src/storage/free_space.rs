@@ -91,6 +91,20 @@ impl Room {
         Some(if self.is_low() { 0 } else { room })
     }
 
+    /// The bytes that must be deleted until `percent` of the file system are free, and work in the background has
+    /// room. 0 if the file system does not report its free space.
+    pub fn missing(&self, percent: u64, disk: &dyn Disk, path: &Path) -> u64 {
+        disk.space(path).map_or(0, |space| {
+            let Measured {
+                free,
+                floor,
+                margin,
+            } = Measured::of(space, self.min_free.load(Ordering::Relaxed));
+            let wanted = (space.total / 100 * percent).max(floor + margin);
+            wanted.saturating_sub(free)
+        })
+    }
+
     /// Checks whether a restore, link, download or move may write `bytes`.
     pub fn admit_in_background(
         &self,

@@ -81,8 +81,8 @@ pub use file_cache::FileCache;
 pub use free_space::{NoRoom, background_room};
 pub use loader::LastStop;
 pub use log::{
-    Cut, FetchDataInfo, Log, LogAppendInfo, LogSettings, ProducerLimit, ReadPlan,
-    TimestampAndOffset, TimestampSearch, first_in_batch, is_too_large,
+    Clearance, Cut, ExpiredSegment, FetchDataInfo, Log, LogAppendInfo, LogSettings, ProducerLimit,
+    ReadPlan, TimestampAndOffset, TimestampSearch, first_in_batch, is_too_large,
 };
 pub use log_manager::{
     FailedMove, FutureLog, LogManager, LogManagerConfig, OpenError, Opened, OpenedLog, PreviousRun,

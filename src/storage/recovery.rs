@@ -244,7 +244,7 @@ impl Verifier<'_> {
                     reason,
                 });
             }
-            segment.index_batch(&header, at, self.config, self.now);
+            segment.index_batch(&header, at, self.config, segment.modified());
             note_epoch(self.epochs, &header);
             if header.has_producer_id() && header.last_offset() >= self.producers.map_end_offset() {
                 let body = &batch.bytes()[HEADER_LEN..];

@@ -14,6 +14,7 @@ mod parsing_cost;
 mod permits;
 mod pool;
 pub mod quota;
+pub mod refusals;
 mod request;
 mod request_body;
 pub mod response;

@@ -8,6 +8,7 @@ use hyper::Method;
 use percent_encoding::percent_decode_str;
 
 use crate::error::Error;
+use crate::refusals::{self, Subject};
 use crate::request::Request;
 use crate::response::Response;
 use crate::rights::{On, Right};
@@ -74,7 +75,21 @@ impl Route {
         }
         request.body.topic = self.records_for.map(|it| request.param(it).into());
         let explain = |error, right: &Right| right.explain(error);
+        let caller = request.caller.clone();
+        let names = ["subject", "topic_name", "topic"];
+        let name = names.iter().find_map(|it| request.optional_param(it));
+        let name = name.map(str::to_owned);
         let answered = (self.handler)(request).await;
+        if let Err(error) = &answered {
+            let subject = Subject {
+                part: self.part,
+                method: self.method.as_str(),
+                path: self.path,
+                name: name.as_deref(),
+                is_producing: self.class == Class::Producing,
+            };
+            refusals::report(&caller.session, &subject, error);
+        }
         answered.map_err(|error| self.rights.iter().fold(error, explain))
     }
 }

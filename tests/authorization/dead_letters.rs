@@ -171,7 +171,8 @@ fn a_worker_that_is_denied_the_dead_letter_topic_gets_no_records() {
 #[test]
 fn groups_of_the_owner_only_deny() {
     let queue = Queue::start();
-    queue.connect("admin").create_topic("dlq.jobs", &[]);
+    let enabled = [("errors.deadletterqueue.group.enable", "true")];
+    queue.connect("admin").create_topic("dlq.jobs", &enabled);
     for right in [
         "ALTER_CONFIGS group workers",
         "WRITE topic dlq.jobs",

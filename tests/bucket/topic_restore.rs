@@ -153,36 +153,28 @@ fn a_running_producer_is_not_taken_for_its_restored_batches() {
 }
 
 #[test]
-fn retention_that_would_delete_everything_needs_a_decision() {
-    let (mut site, _directory) = Site::with_directory(&["log.retention.check.interval.ms=3600000"]);
-    site.at.ok("topic create t --config retention.ms=1h");
-    let long_ago = Clock::system().wall_ms() - 1_800_000;
-    assert_eq!(write_at(&mut site.client, "t", 0, long_ago), Ok(0));
+fn restored_records_arrive_at_their_restore() {
+    let (mut site, directory) = Site::with_directory(&[]);
+    site.at.ok("topic create t");
+    assert_eq!(write_at(&mut site.client, "t", 0, 1_700_000_000_000), Ok(0));
     back_up(&site.at);
-    let warning = "retention deletes the records from before";
-    assert!(
-        !site
-            .at
-            .ok("topic restore t --as u --dry-run")
-            .contains(warning)
-    );
-    assert!(
-        site.at
-            .ok("topic restore t --as u --dry-run -c retention.ms=1m")
-            .contains(warning)
-    );
     let by_size = site
         .at
         .ok("topic restore t --as u --dry-run -c retention.bytes=1000");
     assert!(by_size.contains("A larger retention.bytes"), "{by_size}");
-    site.at.ok("topic alter t --delete-config retention.ms");
-    let time = back_up(&site.at);
-    set_default(&site.at, "log.retention.ms=60000");
-    site.at.fails(
-        1,
-        &format!("topic restore t --as u --at {time}"),
-        &["would delete all"],
-    );
+    let assert_kept = |site: &mut Site, topic: &str| {
+        // Retention has run when a newer record has expired.
+        site.at
+            .ok(&format!("topic create {topic}2 -c retention.ms=1"));
+        write(&mut site.client, &format!("{topic}2"), 0..1);
+        site.await_offset(&format!("{topic}2"), EARLIEST, 1);
+        assert_reads(&mut site.client, topic, 0..1);
+    };
+    site.at.ok("topic restore t --as u -c retention.ms=1h");
+    assert_kept(&mut site, "u");
+    site.node.stop();
+    let (mut again, _) = restore::restored(&site.at, &directory, "");
+    assert_kept(&mut again, "t");
 }
 
 #[test]

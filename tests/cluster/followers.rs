@@ -138,11 +138,8 @@ fn librdkafka_reads_committed_records_from_its_rack_and_survives_that_follower()
     assert_eq!(next(&racks.cluster), "second");
     assert_eq!(racks.have_served(), [false, false, true]);
 
-    let line = "consume orders --rack rack-1 --from-beginning --max-messages 4";
-    assert_eq!(
-        racks.cluster.runs(line),
-        "aborted\nfirst\naborted\nsecond\n"
-    );
+    let line = "consume orders --rack rack-1 --from-beginning --max-messages 2";
+    assert_eq!(racks.cluster.runs(line), "first\nsecond\n");
     assert_eq!(racks.have_served(), [false, true, true]);
 
     let asked = TopicRequest::default().with_name(topic_name(TOPIC));

@@ -9,6 +9,7 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use serde_json::{Value, json};
 
+use crate::cli::terminal::Terminal;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{text, topic_name};
 use crate::support::process::{Launch, own_port};
@@ -231,4 +232,30 @@ fn reassignment_to_two_replicas_warns_of_the_lower_minimum() {
     let line = ["topic", "reassign", "orders:0", "--replicas", "1,2"];
     let said = String::from_utf8(cluster.klamm(&line, "").stderr).unwrap();
     assert!(said.contains("falls from 2 to 1 for orders"), "{said}");
+}
+
+#[test]
+fn nodes_without_the_listener_of_a_command_are_not_called_stopped() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.runs("topic create orders -p 3");
+    let rescue = format!("127.0.0.1:{}", own_port());
+    let listeners = format!(
+        "listeners=PLAINTEXT://{},RESCUE://{rescue}",
+        cluster.nodes[0].address()
+    );
+    cluster.nodes[0].stop();
+    let protocols = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,RESCUE:PLAINTEXT";
+    cluster.nodes[0].start_with(&[&listeners, protocols]);
+    cluster.wait_until_in_sync("orders", 3);
+    let at = Terminal::of(rescue);
+    for line in [
+        "cluster status",
+        "doctor",
+        "cluster elect --unclean --dry-run",
+    ] {
+        let ran = at.run(line);
+        let said = ran.stdout + &ran.stderr;
+        assert!(said.contains("nodes 2, 3 is unknown"), "{line}: {said}");
+        assert!(!said.contains("offline"), "{line}: {said}");
+    }
 }

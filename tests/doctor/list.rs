@@ -7,8 +7,10 @@ use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use klamm_base::metadata::access::AclOperation::{Describe, Write};
 use klamm_base::metadata::access::AclResourceType::{Cluster, Topic};
+use serde_json::json;
 
 use crate::cli::terminal::Terminal;
+use crate::http::client::Http;
 use crate::http::secured;
 use crate::support::TestNode;
 use crate::support::everyday::topic_name;
@@ -194,4 +196,23 @@ fn lasting_state_is_one_line_unless_all_are_wanted() {
         2
     );
     assert_eq!(at.json("doctor")["findings"][0]["severity"], "note");
+}
+
+#[test]
+fn refusals_of_the_registry_and_the_rest_proxy_are_listed() {
+    let node = TestNode::start(&[]);
+    let (at, http) = (Terminal::at(&node), Http::to(node.address()));
+    at.ok("topic create orders");
+    let register = |schema: &str| {
+        let body = json!({"schema": format!("\"{schema}\"")});
+        http.post("/subjects/orders-value/versions", body).status
+    };
+    assert_eq!([register("string"), register("int")], [200, 409]);
+    let rest = http.with("content-type", "application/vnd.kafka.json.v2+json");
+    assert!(rest.post("/topics/orders", "confidential").status >= 400);
+
+    let listed = at.run("doctor --topic orders").stdout;
+    assert!(listed.contains("the schema is incompatible"), "{listed}");
+    assert!(listed.contains("the REST proxy answered POST"), "{listed}");
+    assert!(!listed.contains("confidential"), "{listed}");
 }

@@ -79,7 +79,7 @@ def never_commits(scene):
     scene.klamm("topic create @")
     scene.send(count=5)
     reader(scene, lambda *_: None)
-    scene.expect("never_commits", "5 records of @", after=40)
+    scene.expect("never_commits", "5 records of @", after=40, severity="note")
 
 
 @situation
@@ -136,7 +136,7 @@ def begins_at_the_end(scene):
     scene.klamm("topic create @")
     scene.send(count=40)
     scene.member(auto_offset_reset="latest")
-    scene.expect("began_at_end", "@", "40 earlier records", "auto.offset.reset=latest", after=15)
+    scene.expect("began_at_end", "@", "40 earlier records", "auto.offset.reset", after=15)
 
 
 @situation
@@ -281,13 +281,14 @@ def forgotten_commit(scene):
 
 @situation
 def short_retention(scene):
-    scene.klamm("topic create @")
+    scene.klamm("topic create @ -c retention.ms=7d")
     scene.send(count=1000, timestamp=int(time.time() - 5 * 86_400) * 1000)
     scene.klamm("consume @ --group @ --from-beginning -n 100")
     scene.expect("lagging", "900 unread records of @", "no members", "5 days", severity="note")
-    scene.expect("expires_unread", "900 unread records of @", "in 47 hours", severity="note")
-    scene.klamm("topic alter @ -c retention.ms=1d")
-    scene.expect("deleted_unread", "900 records of @", severity="note")
+    assert "expires_unread" not in str(scene.cluster.doctor(f"--group {scene.name}"))
+    scene.klamm("topic alter @ -c retention.ms=20s")
+    scene.expect("expires_unread", "900 unread records of @", after=10, severity="note")
+    scene.expect("deleted_unread", "900 records of @", after=10, severity="note")
     scene.member()
     scene.wait_for_members(1)
     scene.expect("offset_out_of_range", "@", "900 records")
@@ -317,8 +318,6 @@ def timestamps_in_other_units(scene):
     scene.klamm("topic create @")
     scene.send(timestamp=time.time_ns())
     scene.expect("records_rejected", "@", "future")
-    scene.send(timestamp=int(time.time()))
-    scene.expect("expired_on_arrival", "@", "milliseconds")
 
 
 @situation

@@ -54,7 +54,8 @@ fn jobs_that_are_given_up_are_counted_and_reported_also_after_a_kill() {
     wait_for_metric(
         r#"klamm_sharegroup_unaccepted_records_total{group="workers",topic="jobs",reason="rejected"} 1"#,
     );
-    wait_for_output(&broker, "doctor", failed);
+    wait_for_output(&broker, "doctor", "2 dead letters");
+    wait_for_output(&broker, "doctor --all", failed);
     wait_for_output(&broker, "doctor --all", "a worker rejected it");
     wait_for_output(&broker, "doctor --all", "deleted 1 record of jobs");
     assert_prints(
@@ -162,7 +163,7 @@ fn cancelled_job_stays_cancelled_after_a_kill_and_repeats_no_other() {
 }
 
 #[test]
-fn redrive_sends_a_skipped_job_back_but_not_a_cancelled_one() {
+fn redrive_can_send_a_skipped_job_back_but_not_a_cancelled_one() {
     let broker = queue(DELAYS, &DEAD_LETTERS);
     send(&broker, &[At(now() + HOUR), Plain]);
     let mut worker = member(&broker);
@@ -174,8 +175,8 @@ fn redrive_sends_a_skipped_job_back_but_not_a_cancelled_one() {
     klamm(&broker, "share skip workers jobs:0 1");
     dead_letters(&mut client, 2);
     assert_prints(&broker, "doctor --group workers", "No problems");
-    assert_prints(&broker, "doctor --all", "skipped 1 job on purpose");
-    assert_prints(&broker, "share redrive workers --execute", "Sent 1 record");
+    let redrive = "share redrive workers --execute --skipped-jobs";
+    assert_prints(&broker, redrive, "Sent 1 record");
 }
 
 #[test]

@@ -15,10 +15,6 @@ const REDRIVE: &str = "share redrive workers --execute";
 fn rejected(settings: &[&str], jobs: &[&[u8]]) -> (BrokerProcess, Client) {
     let broker = queue(settings);
     let mut client = Client::connect(broker.address());
-    client.create_topic(
-        "dlq.jobs",
-        &[("errors.deadletterqueue.group.enable", "true")],
-    );
     let mut batch = BatchBuilder::new(Codec::Zstd);
     jobs.iter()
         .for_each(|job| batch.push_plain(-1, None, Some(job)));

@@ -36,6 +36,12 @@ pub fn queue(settings: &[&str]) -> BrokerProcess {
     let mut client = Client::connect(broker.address());
     client.create_topic("jobs", &[]);
     client.produce("jobs", &[b"a", b"b", b"c", b"d"]);
+    if settings.contains(&DEAD_LETTERS[0]) {
+        client.create_topic(
+            "dlq.jobs",
+            &[("errors.deadletterqueue.group.enable", "true")],
+        );
+    }
     create_group(broker.address(), "jobs", settings);
     broker
 }
@@ -139,6 +145,7 @@ fn records_with_an_expired_lock_are_delivered_again_after_the_delay() {
 #[test]
 fn dead_letters_wait_for_their_topic_and_are_sent_back_once() {
     let mut broker = queue(&DEAD_LETTERS);
+    Client::connect(broker.address()).delete_topic("dlq.jobs");
     let mut worker = member(&broker);
     worker.take(9);
     worker
@@ -183,12 +190,9 @@ fn dead_letters_without_a_copy_are_sent_back_from_their_origin() {
     for (settings, limit) in [(&DEAD_LETTERS[..1], "100000"), (&DEAD_LETTERS[..], "1000")] {
         let (broker, large) = (queue(settings), vec![b'x'; 2000]);
         let mut client = Client::connect(broker.address());
-        client.create_topic(
-            "dlq.jobs",
-            &[
-                ("errors.deadletterqueue.group.enable", "true"),
-                ("max.message.bytes", limit),
-            ],
+        klamm(
+            &broker,
+            &format!("topic alter dlq.jobs -c max.message.bytes={limit}"),
         );
         client.produce("jobs", &[&large]);
         let mut worker = member(&broker);
@@ -207,7 +211,6 @@ fn dead_letters_without_a_copy_are_sent_back_from_their_origin() {
 fn a_dead_letter_is_not_sent_to_a_topic_that_its_group_does_not_read() {
     let broker = queue(&DEAD_LETTERS);
     let mut client = Client::connect(broker.address());
-    client.create_topic("dlq.jobs", &[]);
     client.create_topic("payments", &[]);
     let headers = [
         ("__dlq.errors.topic", "payments"),
@@ -345,10 +348,6 @@ fn a_clean_restart_is_no_failed_delivery() {
 fn deleted_records_get_no_dead_letters() {
     let broker = queue(&DEAD_LETTERS);
     let (mut worker, mut client) = (member(&broker), Client::connect(broker.address()));
-    client.create_topic(
-        "dlq.jobs",
-        &[("errors.deadletterqueue.group.enable", "true")],
-    );
     assert_eq!(worker.take(9).len(), 4);
     client.delete_records("jobs", 3).unwrap();
     worker

@@ -248,7 +248,9 @@ impl Cluster {
             let port = u16::try_from(found.port).ok()?;
             let is_it = |node: &&BrokerProcess| node.address().port() == port;
             let node = self.nodes.iter().find(is_it)?;
-            (found.error_code == 0).then(|| Client::connect(node.address()))
+            Client::try_connect(node.address())
+                .ok()
+                .filter(|_| found.error_code == 0)
         })
     }
 

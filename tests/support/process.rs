@@ -212,13 +212,12 @@ impl Launch {
             .iter()
             .map(|dir| dir.display().to_string())
             .collect();
-        command.args([
-            "serve",
-            "--listen",
-            &address.to_string(),
-            "--data",
-            &data.join(","),
-        ]);
+        command.args(["serve", "--data", &data.join(",")]);
+        let is_listed =
+            |it: &String| it.starts_with("listeners=") && it.contains(&address.to_string());
+        if !self.settings.iter().any(is_listed) {
+            command.args(["--listen", &address.to_string()]);
+        }
         command.args(&self.arguments);
         for setting in &self.settings {
             command.args(["--set", setting]);

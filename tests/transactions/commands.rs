@@ -114,10 +114,10 @@ fn consume_last_skips_transaction_markers() {
         txn.end(&mut client, commits);
         read_settled(&mut client, "t", 0);
     }
-    assert_eq!(at.ok("consume t --last 1"), "d\n");
+    assert_eq!(at.ok("consume t --last 2"), "a\nb\n");
     assert_eq!(
-        at.ok("consume t --last 2 --isolation-level read-committed"),
-        "a\nb\n"
+        at.ok("consume t --last 1 --isolation-level read-uncommitted"),
+        "d\n"
     );
 }
 
@@ -183,49 +183,6 @@ fn exports_have_only_committed_records() {
         let values = records.as_array().unwrap().iter().map(|it| &it["value"]);
         assert_eq!(json!(Vec::from_iter(values)), expected, "{query}");
     }
-}
-
-#[test]
-fn consume_warns_once_if_it_prints_an_aborted_record() {
-    let (node, _) = with_aborted_record();
-    let at = Terminal::at(&node);
-    for (options, printed, warnings) in [
-        ("--from-beginning -e", "a\naborted\nb\n", 1),
-        ("--from-beginning --max-messages 2", "a\naborted\n", 1),
-        ("--last 2", "aborted\nb\n", 1),
-        ("--from-beginning --max-messages 1", "a\n", 0),
-        ("--last 1", "b\n", 0),
-        (
-            "--last 2 --isolation-level read-uncommitted",
-            "aborted\nb\n",
-            0,
-        ),
-    ] {
-        let ran = at.run(&format!("consume t {options}"));
-        assert_eq!(ran.stdout, printed, "{options}");
-        assert_eq!(
-            ran.stderr
-                .matches("aborted transactions, such as offset 2 of t-0")
-                .count(),
-            warnings,
-            "{options}: {ran:?}"
-        );
-    }
-}
-
-#[test]
-fn share_group_that_may_print_aborted_records_says_so() {
-    let (node, _) = with_aborted_record();
-    let ran =
-        Terminal::at(&node).run("consume t --share-group w --from-beginning -n 3 --output json");
-    assert!(ran.stdout.contains("aborted"), "{ran:?}");
-    assert_eq!(
-        ran.stderr
-            .matches("share.isolation.level=read_committed")
-            .count(),
-        1,
-        "{ran:?}"
-    );
 }
 
 #[test]

@@ -11,7 +11,8 @@ use super::def::bucket::ENABLE_BY_DEFAULT;
 use super::def::{BROKER, TOPIC};
 use super::key::{Key, Synonym};
 use super::protection;
-use super::settings::{Agreed, Overrides, Settings, Source, scaled};
+use super::replicas::MIN_INSYNC_REPLICAS;
+use super::settings::{Agreed, Layer, Overrides, Settings, Source, scaled};
 use crate::deliberate_bug::{Bug, has_bug};
 use crate::ids::BrokerId;
 
@@ -129,6 +130,14 @@ impl Family {
             "log.cleanup.policy" => Rule::Common,
             _ => Rule::LargestSet,
         }
+    }
+
+    /// Whether the value decides when data is deleted.
+    fn limits_data(&self) -> bool {
+        // The local limits only move records to the bucket.
+        matches!(self.rule(), Rule::Largest | Rule::Common)
+            && self.name() != MIN_INSYNC_REPLICAS
+            && !self.name().starts_with("log.local.")
     }
 
     fn is_set_in(&self, values: &Overrides) -> bool {
@@ -283,15 +292,76 @@ impl Settings {
     }
 
     fn dynamic_defaults(&self) -> Overrides {
-        let all = self.dynamic_default.iter();
-        all.map(|(name, value)| ((*name).to_owned(), value.clone()))
-            .collect()
+        layer_values(&self.dynamic_default)
+    }
+
+    /// Whether the default of a topic key is dynamic, or in the startup configuration of every node.
+    pub(super) fn has_chosen_default(&self, topic_key: &str) -> bool {
+        let keys = TOPIC.find(topic_key).expect("a topic key").synonyms;
+        let is_in_all_files = !self.not_set_by_all.contains(keys[0].name);
+        let mut layers = keys.iter().flat_map(|key| self.layers(key.name));
+        layers.any(|(source, _)| match source {
+            Source::Default => false,
+            Source::StaticBroker => is_in_all_files,
+            _ => true,
+        })
     }
 
     /// Whether the startup configuration of every node sets this key.
     pub fn is_set_by_all(&self, name: &str) -> bool {
         self.fixed(declared(name)).is_some() && !self.not_set_by_all.contains(name)
     }
+}
+
+/// A config that an earlier start has set. Without it, the node would delete data sooner.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Forgotten {
+    /// As it was set: `log.retention.hours=-1`.
+    pub before: String,
+    /// The default that would apply instead: `log.retention.ms=604800000`.
+    pub instead: String,
+}
+
+impl Settings {
+    /// The configs among the `published` values of a node that these settings leave out. Call it after
+    /// [`Settings::with_dynamic`]: a dynamic value may have replaced one.
+    pub fn forgotten(&self, published: &Overrides) -> Vec<Forgotten> {
+        let (own, dynamic_default) = (self.shared_values(), self.dynamic_defaults());
+        let candidate = |family: &Family, started_with: &Overrides| {
+            let node = NodeValues {
+                id: 0,
+                started_with,
+                dynamic: layer_values(&self.dynamic_own),
+                is_gone: false,
+            };
+            family.candidate(&node, &dynamic_default)
+        };
+        let left_out = families().filter(|it| it.limits_data() && !it.is_set_in(&own));
+        let forgotten = left_out.filter_map(|family| {
+            let set = |key: &Synonym| published.get_key_value(key.name);
+            let (key, value) = family.keys.iter().find_map(set)?;
+            let both = [candidate(&family, published), candidate(&family, &own)];
+            let keeps_most = family.rule().combine(&both)?.value;
+            let now = &both[1];
+            (now.source == Source::Default && keeps_most != now.value).then(|| Forgotten {
+                before: format!("{key}={value}"),
+                instead: format!("{}={}", family.name(), now.value),
+            })
+        });
+        forgotten.collect()
+    }
+
+    /// Whether a later start could delete data sooner by leaving out a config of this one.
+    pub fn keeps_more_than_defaults(&self) -> bool {
+        let own = self.shared_values();
+        !Settings::default().forgotten(&own).is_empty()
+    }
+}
+
+fn layer_values(layer: &Layer) -> Overrides {
+    let all = layer.iter();
+    all.map(|(name, value)| ((*name).to_owned(), value.clone()))
+        .collect()
 }
 
 /// The cluster's values of the keys for which a node has a dynamic value of its own.
@@ -381,9 +451,47 @@ mod tests {
 
     #[test]
     fn offsets_are_kept_for_the_longest_time_of_any_node() {
-        let nodes = cluster(&[&[("offsets.retention.minutes", "99999")], &[]], &[], 0);
-        let config = BrokerConfig::of(&nodes[1].0);
-        assert_eq!(config.group.offsets_retention_minutes, 99_999);
+        const KEY: &str = "offsets.retention.minutes";
+        for (other, agreed) in [(&[(KEY, "5")][..], 99_999), (&[], i32::MAX)] {
+            for (settings, _) in cluster(&[&[(KEY, "99999")], other], &[], 0) {
+                let config = BrokerConfig::of(&settings);
+                assert_eq!(config.group.offsets_retention_minutes, agreed);
+            }
+        }
+    }
+
+    #[test]
+    fn retention_is_chosen_only_if_every_node_sets_it() {
+        let week: Values = &[("log.retention.hours", "168")];
+        for (other, keeps_unread) in [(week, false), (&[], true)] {
+            for (settings, _) in cluster(&[week, other], &[], 0) {
+                let config = crate::config::TopicConfig::resolve(&settings, &Overrides::new());
+                assert_eq!(config.keeps_unread(), keeps_unread);
+            }
+        }
+    }
+
+    #[test]
+    fn config_is_forgotten_if_its_default_deletes_sooner() {
+        let for_ever: Values = &[("log.retention.hours", "-1")];
+        #[rustfmt::skip]
+        let cases: &[(Values, Values, Values, Option<&str>)] = &[
+            (for_ever, &[], &[], Some("log.retention.ms=604800000")),
+            (for_ever, &[("log.retention.ms", "5")], &[], None),
+            (for_ever, &[], &[("log.retention.ms", "5")], None),
+            (&[("log.retention.hours", "1")], &[], &[], None),
+            (&[("log.retention.hours", "168")], &[], &[], None),
+            (&[("log.retention.bytes", "5")], &[], &[], None),
+            (&[("log.cleanup.policy", "compact")], &[], &[], Some("log.cleanup.policy=delete")),
+            (&[("log.cleanup.policy", "compact,delete")], &[], &[], None),
+            (&[("log.cleaner.min.compaction.lag.ms", "9")], &[], &[], Some("log.cleaner.min.compaction.lag.ms=0")),
+            (&[("min.insync.replicas", "2")], &[], &[], None),
+        ];
+        for &(before, now, dynamic, instead) in cases {
+            let (now, _) = started(now).with_dynamic(&overrides(dynamic), &Overrides::new());
+            let found = now.forgotten(&started(before).shared_values());
+            assert_eq!(found.first().map(|it| &*it.instead), instead, "{before:?}");
+        }
     }
 
     #[test]

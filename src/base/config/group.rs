@@ -9,6 +9,9 @@ use super::def::{BROKER, GROUP};
 use super::key::Key;
 use super::settings::{Overrides, Settings};
 
+/// Begins the names of the dead-letter topics that nobody has chosen. Links do not mirror them.
+const DEAD_LETTERS_PREFIX: &str = "__dead-letters-";
+
 impl ConsumerGroupConfig {
     pub fn resolve(settings: &Settings, overrides: &Overrides) -> Self {
         Self::read(|key| limited(key, settings, overrides))
@@ -19,6 +22,42 @@ impl ShareGroupConfig {
     pub fn resolve(settings: &Settings, overrides: &Overrides) -> Self {
         Self::read(|key| limited(key, settings, overrides))
     }
+
+    /// The dead-letter topic that a user has chosen.
+    pub fn chosen_dead_letter_topic(&self) -> Option<&str> {
+        (self.dead_letter_topic.as_deref()).filter(|name| !name.is_empty())
+    }
+
+    pub fn has_dead_letters(&self) -> bool {
+        self.dead_letter_topic.as_deref() != Some("")
+    }
+
+    /// The topic that gets the dead letters of `group`, which has this configuration.
+    pub fn dead_letter_topic_of(&self, group: &str) -> Option<String> {
+        dead_letter_topic(group, self.dead_letter_topic.as_deref())
+    }
+}
+
+/// The topic that gets the dead letters of a share group with this `errors.deadletterqueue.topic.name`.
+pub fn dead_letter_topic(group: &str, configured: Option<&str>) -> Option<String> {
+    /// Leaves room for the prefix and the checksum.
+    const NAME_MAX: usize = 200;
+    if let Some(name) = configured {
+        return Some(name.to_owned()).filter(|name| !name.is_empty());
+    }
+    // Names of topics must differ in more than their case, or in a dot and an underscore.
+    let plain = |letter: char| match letter.is_ascii_alphanumeric() {
+        true => letter.to_ascii_lowercase(),
+        false => '-',
+    };
+    let name: String = group.chars().take(NAME_MAX).map(plain).collect();
+    Some(match name == group {
+        true => format!("{DEAD_LETTERS_PREFIX}{name}"),
+        false => {
+            let checksum = crc32c::crc32c(group.as_bytes());
+            format!("{DEAD_LETTERS_PREFIX}{name}_{checksum:08x}")
+        }
+    })
 }
 
 impl StreamsGroupConfig {
@@ -77,17 +116,35 @@ pub(super) fn conflict(settings: &Settings, overrides: &Overrides) -> Option<Str
             return Some(format!("{session} must be greater than {heartbeat}"));
         }
     }
-    let topic = ShareGroupConfig::resolve(settings, overrides).dead_letter_topic;
+    let config = ShareGroupConfig::resolve(settings, overrides);
+    let topic = config.chosen_dead_letter_topic()?;
     let key = "errors.deadletterqueue.topic.name";
     let prefix = settings.text(BROKER.find(&format!("{key}.prefix"))?)?;
-    let is_valid = topic.is_empty() || topic.starts_with(prefix) && !topic.starts_with("__");
-    (!is_valid).then(|| format!("{key} must begin with `{prefix}` ({key}.prefix), not with `__`"))
+    if !topic.starts_with(prefix) {
+        return Some(format!(
+            "{key} must begin with `{prefix}`, the value of {key}.prefix"
+        ));
+    }
+    (topic.starts_with("__")).then(|| format!("{key} must not begin with `__`"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::config::testing::overrides;
+
+    #[test]
+    fn every_group_has_a_valid_dead_letter_topic_of_its_own() {
+        let long = "x".repeat(1000);
+        let groups = ["mail-senders", "a.b", "a_b", "a-b", "A-b", "ü /", &long];
+        let names = groups.map(|group| dead_letter_topic(group, None).unwrap());
+        assert_eq!(names[0], "__dead-letters-mail-senders");
+        for name in &names {
+            crate::topic_name::validate_topic_name(name).unwrap();
+            assert_eq!(names.iter().filter(|it| *it == name).count(), 1);
+        }
+        assert_eq!(dead_letter_topic("g", Some("")), None);
+    }
 
     #[test]
     fn groups_stay_within_the_limits_of_the_broker() {

@@ -71,7 +71,11 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("num.replica.fetchers", "Kafka's default is 1."),
     ("errors.deadletterqueue.copy.record.enable", "Kafka does not copy the headers of the record."),
     ("errors.deadletterqueue.owner", "Only in klamm. Kafka writes dead letters without checking ACLs."),
-    ("errors.deadletterqueue.topic.name", "klamm rejects a name without the prefix. Kafka accepts it, and writes no dead letters."),
+    ("errors.deadletterqueue.topic.name", "Kafka keeps no dead letters by default. klamm rejects a topic that cannot take them; Kafka accepts it."),
+    ("share.auto.offset.reset", "Kafka's default is `latest`."),
+    ("share.isolation.level", "Kafka's default is `read_uncommitted`."),
+    ("offsets.retention.minutes", "Kafka's default is seven days."),
+    ("log.retention.unread.min.free.percent", "Only in klamm. Kafka deletes expired records whether or not they were read."),
     ("max.decompressed.message.bytes", "In Kafka, compaction and lookups by time fail on stored records above the limit. klamm checks only new records."),
     ("sasl.oauthbearer.expected.audience", "Kafka requires it together with `sasl.oauthbearer.jwks.endpoint.url`."),
     ("sasl.oauthbearer.expected.issuer", "Kafka requires it together with `sasl.oauthbearer.jwks.endpoint.url`."),
@@ -121,7 +125,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("confluent.value.schema.validation", "From Confluent Server."),
     ("confluent.value.subject.name.strategy", "From Confluent Server."),
     ("shutdown.timeout.ms", "Only in klamm."),
-    ("retention.ms", "If `log.retention.hours` or `.minutes` sets the value, DescribeConfigs names that config as the source; Kafka calls it a default. The same applies to `segment.ms`, `segment.jitter.ms` and `flush.ms`."),
+    ("retention.ms", "Kafka counts only from the timestamp, and never waits for a group. If `log.retention.hours` or `.minutes` sets the value, DescribeConfigs names that config as the source; Kafka calls it a default. The same applies to `segment.ms`, `segment.jitter.ms` and `flush.ms`."),
 ];
 
 /// Differences that the recorded data do not show.
@@ -134,7 +138,6 @@ const OF_MEANING: &[&str] = &[
     "add.partitions.to.txn.retry.backoff.max.ms",
     "retention.ms",
     "errors.deadletterqueue.copy.record.enable",
-    "errors.deadletterqueue.topic.name",
     "max.decompressed.message.bytes",
     "sasl.oauthbearer.expected.audience",
     "sasl.oauthbearer.expected.issuer",

@@ -9,6 +9,8 @@ use super::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
 use super::settings::{Overrides, Settings};
 
 pub(super) const ENABLE: &str = "remote.storage.enable";
+const RETENTION: &str = "retention.ms";
+const DEFAULT_RETENTION_MS: i64 = 604_800_000;
 pub const DELIVERY_DELAY_MAX: &str = "delivery.delay.max.ms";
 
 impl TopicConfig {
@@ -18,12 +20,22 @@ impl TopicConfig {
         if settings.derives_min_isr() && !overrides.contains_key(MIN_INSYNC_REPLICAS) {
             config.min_insync_replicas = MinIsr::Derived;
         }
+        config.has_chosen_retention =
+            overrides.contains_key(RETENTION) || settings.has_chosen_default(RETENTION);
         // A default must not delete the uploads of all topics that inherit it.
         config.drops_uploads = config.deletes_on_disable
             && !config.has_remote_storage
             && overrides.contains_key(ENABLE);
         config.has_remote_storage &= settings.has_bucket;
         config
+    }
+
+    /// Whether retention by time keeps the records that a group still has to read (decision 0079).
+    pub fn keeps_unread(&self) -> bool {
+        // One node of a cluster can set a longer retention for all.
+        self.cleanup_delete
+            && !self.has_chosen_retention
+            && self.retention_ms == DEFAULT_RETENTION_MS
     }
 
     /// `None` unless a link still copies this topic. Only the link writes to it then.
@@ -83,7 +95,7 @@ impl Default for TopicConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::testing::overrides;
+    use crate::config::testing::{overrides, started};
 
     fn resolve(pairs: &[(&str, &str)]) -> TopicConfig {
         TopicConfig::resolve(&Settings::default(), &overrides(pairs))
@@ -101,6 +113,19 @@ mod tests {
         assert_eq!(config.max_message_bytes, 1_048_588);
         assert_eq!(config.flush, Flush::Auto);
         assert_eq!(config.conflict(), None);
+    }
+
+    #[test]
+    fn only_a_retention_that_nobody_has_set_keeps_unread_records() {
+        assert!(TopicConfig::default().keeps_unread());
+        assert!(resolve(&[("retention.bytes", "5")]).keeps_unread());
+        assert!(!resolve(&[("retention.ms", "604800000")]).keeps_unread());
+        let fixed = started(&[("log.retention.hours", "168")]);
+        let dynamic = overrides(&[("log.retention.ms", "604800000")]);
+        let (dynamic, _) = Settings::default().with_dynamic(&dynamic, &Overrides::new());
+        for settings in [fixed, dynamic] {
+            assert!(!TopicConfig::resolve(&settings, &Overrides::new()).keeps_unread());
+        }
     }
 
     #[test]

@@ -222,6 +222,8 @@ pub trait DiskFile: Send + Sync {
     fn reserve(&self, offset: u64, len: u64) -> io::Result<()>;
     /// Truncates or extends the file. Also frees space that was reserved after its end.
     fn set_len(&self, len: u64) -> io::Result<()>;
+    /// Sets the time of the last write, which [`Disk::list`] returns.
+    fn set_modified(&self, time: TimestampMs) -> io::Result<()>;
     /// A read-only map of the first `len` bytes, which may extend beyond the end of the file.
     fn map(&self, len: u64) -> io::Result<Arc<dyn DiskMap>>;
 }

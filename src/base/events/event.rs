@@ -70,6 +70,7 @@ pub enum Kind {
     DeletedUnread,
     JobsGivenUp,
     GroupStopped,
+    OffsetsExpired,
 
     /// A kind of a later version.
     #[serde(other)]
@@ -101,9 +102,8 @@ impl Kind {
             | UserChanged | UserDeleted | QuotaChanged | AclCreated | AclDeleted | OffsetsReset
             | OffsetsDeleted | GroupDeleted | LinkChanged | MirrorChanged | RecordsDeleted
             | SchemasDeleted | JobSkipped => Part::Changes,
-            GroupRebalance | MemberRemoved | DeletedUnread | JobsGivenUp | GroupStopped => {
-                Part::Groups
-            }
+            GroupRebalance | MemberRemoved | DeletedUnread | JobsGivenUp | GroupStopped
+            | OffsetsExpired => Part::Groups,
         }
     }
 }

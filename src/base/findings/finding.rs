@@ -20,13 +20,13 @@ const MINUTE_MS: i64 = 60_000;
 pub enum Kind {
     Cluster,
     RecordsRejected,
-    ExpiredOnArrival,
     DeliveryTimeIgnored,
     DeletedUnread,
     GivenUp,
     ExpiresUnread,
     OffsetOutOfRange,
     UnknownTopic,
+    HttpRefused,
     RequestDenied,
     LoginFailed,
     ConnectionRefused,
@@ -275,11 +275,10 @@ impl Finding {
         use Kind::*;
         Some(match self.kind {
             RecordsRejected => ("record", "rejected"),
-            ExpiredOnArrival => ("record", "already expired on arrival"),
             DeliveryTimeIgnored => ("record", "written with a delivery time"),
             OffsetOutOfRange => ("read", "refused"),
             UnknownTopic if self.group.is_none() => ("request", "refused"),
-            ProducerFenced | TransactionRefused => ("request", "refused"),
+            ProducerFenced | TransactionRefused | HttpRefused => ("request", "refused"),
             RequestDenied => ("request", "denied"),
             LoginFailed => ("login", "refused"),
             ConnectionRefused => ("connection", "closed"),

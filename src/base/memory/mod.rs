@@ -25,6 +25,8 @@ pub enum Share {
     Uploads,
     /// The times of the records that share groups deliver later.
     Schedules,
+    /// The committed offsets of groups without members.
+    IdleGroups,
     /// In the page cache: records that wait for their write-back.
     WriteBack,
     /// In the page cache: records that no consumer has requested yet.
@@ -32,7 +34,7 @@ pub enum Share {
 }
 
 impl Share {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::Requests,
         Self::KeptBuffers,
         Self::Responses,
@@ -44,6 +46,7 @@ impl Share {
         Self::BucketReads,
         Self::Uploads,
         Self::Schedules,
+        Self::IdleGroups,
         Self::WriteBack,
         Self::ReadAhead,
     ];
@@ -51,10 +54,10 @@ impl Share {
     const fn parts(self) -> u64 {
         match self {
             Self::Requests => 16,
-            Self::WriteBack => 6,
-            Self::Responses | Self::Replication | Self::Producers => 4,
+            Self::Responses | Self::Replication | Self::Producers | Self::WriteBack => 4,
             Self::Compaction | Self::BucketReads | Self::Uploads => 4,
             Self::ReadAhead => 3,
+            Self::IdleGroups => 2,
             Self::KeptBuffers | Self::FetchSessions | Self::PageTables => 2,
             Self::Schedules => 1,
         }

@@ -329,6 +329,7 @@ pub fn any_record() -> impl Strategy<Value = MetadataRecord> {
                 cluster_id,
                 token,
                 known_snapshot: token.as_u64_pair().0 % 3,
+                restored_ms: (token.as_u64_pair().1 % 3) as i64,
             }))
         }),
         (any_uuid(), prop::option::of(any_deleted_topic()))

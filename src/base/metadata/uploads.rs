@@ -76,6 +76,8 @@ pub struct Claim {
     /// In a restored cluster: the number of the newest snapshot at the time of the restore. Otherwise 0, also after
     /// a restore by release 0.5.
     pub known_snapshot: u64,
+    /// In a restored cluster: the time of the restore, at which its records count as arrived. Otherwise 0.
+    pub restored_ms: TimestampMs,
 }
 
 impl Claim {
@@ -84,6 +86,7 @@ impl Claim {
             cluster_id,
             token,
             known_snapshot: 0,
+            restored_ms: 0,
         }
     }
 

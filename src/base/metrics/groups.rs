@@ -14,7 +14,8 @@ use crate::unaccepted::Totals;
 metrics! {
     /// Groups that this broker coordinates. Lag and offsets have the names of the widespread
     /// kafka_exporter. Series with the label `topic` are sums over the topic's partitions, unless
-    /// `http.metrics.per.partition` is on.
+    /// `http.metrics.per.partition` is on. Of the groups that have been idle for an hour, only the
+    /// latest 100 of each partition of `__consumer_offsets` have series.
     area "Groups";
 
     /// Groups that this broker coordinates.
@@ -120,11 +121,19 @@ impl TopicOffsets {
     }
 }
 
+/// The groups that have been idle for so long that they have no series of their own.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IdleCounts {
+    pub groups: usize,
+    pub offsets: usize,
+}
+
 impl Samples {
     /// All groups that this broker coordinates.
-    pub fn groups(&mut self, groups: impl IntoIterator<Item = GroupGauges>) {
+    pub fn groups(&mut self, groups: impl IntoIterator<Item = GroupGauges>, left_out: IdleCounts) {
         let mut by_state = [0i64; 4];
-        let mut offsets = 0;
+        by_state[GroupState::Empty as usize] = left_out.groups as i64;
+        let mut offsets = left_out.offsets;
         for GroupGauges {
             group,
             state,
@@ -254,10 +263,13 @@ mod tests {
             committed(2, 5, None),
         ];
         let mut out = Samples::new(Mono::ZERO, per_partition);
-        out.groups([
-            group("billing", GroupState::Stable, behind),
-            group("ahead", GroupState::Empty, vec![committed(0, 20, Some(0))]),
-        ]);
+        out.groups(
+            [
+                group("billing", GroupState::Stable, behind),
+                group("ahead", GroupState::Empty, vec![committed(0, 20, Some(0))]),
+            ],
+            IdleCounts::default(),
+        );
         out.render(crate::metrics::Format::OpenMetrics)
     }
 

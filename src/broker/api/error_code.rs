@@ -18,6 +18,7 @@ use klamm_protocol::jobs::{
 use klamm_protocol::links::{AlterLinksResponse, DescribeLinksResponse};
 use klamm_protocol::node_state::DescribeNodeResponse;
 use klamm_protocol::peer::*;
+use klamm_protocol::readers::{CheckSpaceResponse, FindReadersResponse};
 use klamm_protocol::repair::ReadReplicaResponse;
 use klamm_protocol::restores::{DescribeRestoreResponse, RestoreTopicResponse};
 use klamm_protocol::session::DescribeSessionResponse;
@@ -146,6 +147,8 @@ first_errors! {
     CopyEventsResponse:;
     DescribeProblemsResponse: own;
     FindUnreadResponse:;
+    FindReadersResponse:;
+    CheckSpaceResponse:;
     DescribeJobsResponse: own;
     SkipJobResponse: own;
     FindIdleWorkersResponse:;

@@ -17,7 +17,7 @@ const TOOLS: [&str; 4] = [COMMAND, "klamm-http", "klamm-link", "adminclient-"];
 
 impl Session {
     /// Nodes are no clients. Their problems are in the status.
-    pub(crate) fn report(&self, incident: Finding) {
+    pub fn report(&self, incident: Finding) {
         let id = self.client_id();
         if self.node().is_some() || CLIENT_IDS.iter().any(|it| id.starts_with(it)) {
             return;

@@ -32,6 +32,7 @@ pub(super) mod requests {
         ForwardRequest, JoinClusterRequest, JoinTokenRequest, PeerHelloRequest, PeerProofRequest,
         QuorumMessageRequest,
     };
+    pub use klamm_protocol::readers::{CheckSpaceRequest, FindReadersRequest};
     pub use klamm_protocol::repair::ReadReplicaRequest;
     pub use klamm_protocol::restores::{DescribeRestoreRequest, RestoreTopicRequest};
     pub use klamm_protocol::session::DescribeSessionRequest;
@@ -202,6 +203,8 @@ macro_rules! each_api {
         DescribeRestore(DescribeRestoreRequest) 0..=0 Reading => cluster::restores::describe [access: Commands] [needs Alter];
         DescribeProblems(DescribeProblemsRequest) 0..=0 Reading => cluster::describe_problems [access: Commands];
         FindUnread(FindUnreadRequest) 0..=0 Internal => peer::find_unread [access: Nodes];
+        FindReaders(FindReadersRequest) 0..=0 Internal => peer::readers::find [access: Nodes];
+        CheckSpace(CheckSpaceRequest) 0..=0 Internal => peer::readers::check_space [access: Nodes];
         DescribeJobs(DescribeJobsRequest) 0..=0 Reading => share::jobs::describe [access: Commands];
         SkipJob(SkipJobRequest) 0..=0 Change => share::jobs::skip [access: Commands];
         FindIdleWorkers(FindIdleWorkersRequest) 0..=0 Internal => peer::workers::find [access: Nodes];

@@ -21,6 +21,7 @@ use klamm_base::config::TopicConfig;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::tasks::{blocking, catching};
 use klamm_base::time::millis;
+use klamm_base::topic_name::validate_topic_name;
 use klamm_coordinator::group::record::owned;
 use klamm_protocol::peer::Purpose;
 use klamm_protocol::record::compression::{Codec, Compression};
@@ -30,6 +31,7 @@ use klamm_replica::isolation::Isolation;
 use klamm_replica::partition::Acks;
 use klamm_replica::waiters::Signal;
 
+const ENABLE: &str = "errors.deadletterqueue.group.enable";
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 const TIMEOUT_MS: i32 = 10_000;
 /// Bytes to read at a time.
@@ -75,18 +77,25 @@ async fn send_some(
     let config = broker
         .effective
         .share_group(&broker.metadata.image(), &source.key.group);
-    let (name, source_topic) = (&*config.dead_letter_topic, source.log.name().topic.clone());
+    let source_topic = source.log.name().topic.clone();
     // Dead letters of dead letters would never end.
-    if name.is_empty() || name == &*source_topic {
+    let name = config.dead_letter_topic_of(&source.key.group);
+    let Some(name) = &name.filter(|name| **name != *source_topic) else {
         complete_before(Offset::MAX);
         return Ok(());
+    };
+    // The readers of a topic that nobody has chosen may lack the right to read the records.
+    let is_chosen = config.chosen_dead_letter_topic().is_some();
+    let copies = is_chosen && config.copies_dead_letters;
+    if is_chosen {
+        let rights = OwnerRights::of(broker, &config)?;
+        rights.check_transfer(&source_topic, name, copies)?;
+        broker.check_dead_letter_topic(name)?;
+        if broker.metadata.image().topic(name).is_none() {
+            rights.check_creation(name)?;
+        }
     }
-    if broker.is_audit_log(name) {
-        return Err(format!("{name} is the audit log; choose another topic"));
-    }
-    let rights = OwnerRights::of(broker, &config)?;
-    rights.check_transfer(&source_topic, &config)?;
-    let (partitions, topic) = prepare_topic(broker, name, &rights).await?;
+    let (partitions, topic) = prepare_topic(broker, name, is_chosen).await?;
     let first = waiting[0].offsets.start;
     let (records, start) = read(broker, source, first)
         .await
@@ -94,7 +103,7 @@ async fn send_some(
     let template = Template {
         key: source.key.clone(),
         topic: source_topic,
-        copies: config.copies_dead_letters,
+        copies,
         max_bytes: max_batch_bytes(&topic),
         now: broker.record_time(),
     };
@@ -102,7 +111,7 @@ async fn send_some(
     let letters = catching(blocking(move || template.letters(&given_up, &records)))
         .await
         .map_err(|error| format!("cannot decode offset {first}: {error}"))?;
-    let target = TopicPartition::new(name, source.key.partition % partitions);
+    let target = TopicPartition::new(&**name, source.key.partition % partitions);
     for batch in letters.batches {
         produce(broker, &target, &topic, batch.bytes)
             .await
@@ -127,22 +136,50 @@ fn max_batch_bytes(topic: &TopicConfig) -> usize {
     }
 }
 
-/// The number of partitions and the configuration of a dead-letter topic, if it may be used.
+impl Broker {
+    /// Fails with advice if a topic that a user has chosen cannot take dead letters.
+    pub(crate) fn check_dead_letter_topic(&self, name: &str) -> Result<(), String> {
+        let (image, share) = (self.metadata.image(), &self.config().share);
+        if self.is_audit_log(name) {
+            return Err(format!("topic {name} is the audit log; choose another one"));
+        }
+        if !name.starts_with(&share.dead_letter_prefix) {
+            return Err(format!(
+                "the name {name} must begin with `{}`, the value of errors.deadletterqueue.topic.name.prefix",
+                share.dead_letter_prefix
+            ));
+        }
+        validate_topic_name(name)
+            .map_err(|_| format!("{name:?} is not a valid name of a topic"))?;
+        let config = self.effective.topic(&image, name);
+        Err(match image.topic(name) {
+            None if share.creates_dead_letter_topics => return Ok(()),
+            None => format!(
+                "topic {name} does not exist; create it with `klamm topic create {name} --config {ENABLE}=true`"
+            ),
+            Some(_) if !config.takes_dead_letters => format!(
+                "topic {name} does not accept dead letters; run `klamm topic alter {name} --config {ENABLE}=true`"
+            ),
+            Some(_) if config.cleanup_compact => format!(
+                "topic {name} is compacted, so it would reject or remove dead letters; choose one with cleanup.policy=delete"
+            ),
+            Some(_) => return Ok(()),
+        })
+    }
+}
+
+/// The number of partitions and the configuration of a dead-letter topic. Creates it if it is missing.
 async fn prepare_topic(
     broker: &Broker,
     name: &str,
-    rights: &OwnerRights<'_>,
+    is_chosen: bool,
 ) -> Result<(i32, TopicConfig), String> {
-    const ENABLE: &str = "errors.deadletterqueue.group.enable";
-    let share = broker.config().share.clone();
-    if !name.starts_with(&share.dead_letter_prefix) {
-        return Err(format!(
-            "topic {name} does not begin with errors.deadletterqueue.topic.name.prefix"
-        ));
-    }
-    if share.creates_dead_letter_topics && broker.metadata.image().topic(name).is_none() {
-        rights.check_creation(name)?;
-        let configs = [(ENABLE, "true"), ("message.timestamp.type", "CreateTime")];
+    if broker.metadata.image().topic(name).is_none() {
+        let configs = [
+            (ENABLE, "true"),
+            ("cleanup.policy", "delete"),
+            ("message.timestamp.type", "CreateTime"),
+        ];
         let configs = configs.map(|(key, value)| {
             CreatableTopicConfig::default()
                 .with_name(key.into())
@@ -150,23 +187,22 @@ async fn prepare_topic(
         });
         let topic = CreatableTopic::default()
             .with_name(owned(name).into())
-            .with_num_partitions(-1)
+            .with_num_partitions(if is_chosen { -1 } else { 1 })
             .with_replication_factor(-1)
             .with_configs(configs.into());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]);
-        if broker.controller.create_topics(request).await.is_ok() {
+        if let Ok(response) = broker.controller.create_topics(request).await {
             broker.catch_up().await;
+            let refusal = response.topics.into_iter().find_map(|it| it.error_message);
+            if let Some(why) = refusal.filter(|_| broker.metadata.image().topic(name).is_none()) {
+                return Err(format!("cannot create topic {name}: {why}"));
+            }
         }
     }
     let image = broker.metadata.image();
-    let topic = image
-        .topic(name)
-        .ok_or_else(|| format!("topic {name} does not exist; create it with {ENABLE}=true"))?;
-    let config = broker.effective.topic(&image, name);
-    match config.takes_dead_letters {
-        true => Ok((topic.partitions.len() as i32, config)),
-        false => Err(format!("topic {name} needs {ENABLE}=true")),
-    }
+    let missing = || format!("cannot create topic {name}, because no controller answers");
+    let partitions = image.topic(name).ok_or_else(missing)?.partitions.len();
+    Ok((partitions as i32, broker.effective.topic(&image, name)))
 }
 
 /// The batches from an offset on. If that offset was deleted, no batches and the log start offset.

@@ -88,9 +88,9 @@ impl<'a> OwnerRights<'a> {
     }
 
     /// A dead letter without a copy shows only that its topic and offset exist.
-    pub fn check_transfer(&self, source: &str, config: &ShareGroupConfig) -> Result<(), String> {
-        self.check(Write, Topic, &config.dead_letter_topic)?;
-        match config.copies_dead_letters {
+    pub fn check_transfer(&self, source: &str, target: &str, copies: bool) -> Result<(), String> {
+        self.check(Write, Topic, target)?;
+        match copies {
             true => self.check(Read, Topic, source),
             false => self.check(Describe, Topic, source),
         }

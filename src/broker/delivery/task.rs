@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::deliveries::Deliveries;
 use super::deliveries::admission::Scan;
 use super::losses::{forget_lost_records, read_or_begin_again};
-use super::partition::{SharePartition, Work};
+use super::partition::{SharePartition, Work, isolation_of};
 use super::{dead_letters, scan, tally};
 use crate::Broker;
 use crate::bucket::{SEARCH_TIMEOUT, Search};
@@ -101,7 +101,7 @@ fn is_being_copied(broker: &Broker, partition: &SharePartition) -> bool {
 /// Returns the epochs that writes must have, the stored counts, and the offset from which the first write removes
 /// the state.
 async fn load(
-    broker: &Broker,
+    broker: &Arc<Broker>,
     partition: &SharePartition,
     config: Arc<ShareGroupConfig>,
 ) -> Result<PartitionState, ErrorCode> {
@@ -121,12 +121,13 @@ async fn load(
             let config = broker
                 .effective
                 .share_group(&broker.metadata.image(), &partition.key.group);
-            let (log, reset, now) = (
-                partition.log.clone(),
-                config.auto_offset_reset,
-                broker.record_time(),
-            );
-            let found = blocking(move || first_offset(&log, reset, now)).await;
+            let reset = match config.auto_offset_reset {
+                Some(reset) => reset,
+                None => default_reset(broker, partition).await?,
+            };
+            let (log, now) = (partition.log.clone(), broker.record_time());
+            let isolation = isolation_of(&config);
+            let found = blocking(move || first_offset(&log, reset, isolation, now)).await;
             let (local, in_bucket) = found.ok_or(ErrorCode::NotLeaderOrFollower)?;
             if reset == OffsetReset::Latest {
                 let log_start = partition.log.readable().map_or(local, |it| it.start);
@@ -165,16 +166,31 @@ async fn load(
     })
 }
 
+/// Records that no other group has read are jobs that wait for their first worker. Otherwise they are history.
+async fn default_reset(
+    broker: &Arc<Broker>,
+    partition: &SharePartition,
+) -> Result<OffsetReset, ErrorCode> {
+    let offsets = (partition.log).with_log(|log| log.partition_start()..log.high_watermark());
+    let offsets = offsets.ok_or(ErrorCode::NotLeaderOrFollower)?;
+    let id = (partition.key.topic_id, partition.key.partition);
+    match !offsets.is_empty() && broker.was_read(id, offsets.start).await? {
+        true => Ok(OffsetReset::Latest),
+        false => Ok(OffsetReset::Earliest),
+    }
+}
+
 /// Where a group begins, unless the search in the bucket finds an earlier record. May block on the disk.
 fn first_offset(
     log: &Partition,
     reset: OffsetReset,
+    isolation: Isolation,
     now: TimestampMs,
 ) -> Option<(Offset, Option<(UploadedRange, Search)>)> {
     let find = |question| {
         log.list_offset(&ListOffset {
             question,
-            isolation: Isolation::ReadUncommitted,
+            isolation,
             current_leader_epoch: -1,
         })
         .ok()

@@ -27,6 +27,8 @@ pub(super) struct Progress {
     pub waited: Duration,
     /// Whether it was far behind in one of these partitions.
     pub is_of_backlog: bool,
+    /// Whether it was far behind in a partition in which it had not paused.
+    pub is_busy: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -47,6 +49,8 @@ pub(super) struct Habits {
     ready_since: Mono,
     /// When it has last advanced in a partition in which it was far behind.
     worked_off_at: Mono,
+    /// When it has last done so without a pause.
+    busy_at: Mono,
     /// For how long it was away before its next progress.
     absence: Duration,
     /// The records of its last advances.
@@ -102,7 +106,11 @@ impl Habits {
 
     fn learn(&mut self, progress: Progress, now: Mono) {
         let absence = std::mem::take(&mut self.absence);
-        let length = progress.waited.max(absence);
+        if progress.is_busy {
+            self.busy_at = now;
+        }
+        // Records that wait behind the backlog of another partition are no pause of the group.
+        let length = progress.waited.min(now.since(self.busy_at)).max(absence);
         if 2 * length > MIN_STALL_THRESHOLD {
             self.rhythm.learn(Pause {
                 length,

@@ -32,7 +32,7 @@ pub struct Question {
 }
 
 impl Broker {
-    pub(super) async fn ask_leaders(self: &Arc<Self>, questions: &mut Questions) {
+    pub(crate) async fn ask_leaders(self: &Arc<Self>, questions: &mut Questions) {
         let image = self.metadata.image().clone();
         let mut by_node = BTreeMap::<BrokerId, Vec<_>>::new();
         for (id, partitions) in questions.iter_mut() {

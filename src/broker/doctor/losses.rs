@@ -74,16 +74,14 @@ fn given_up(
                 .to_owned()
         }
         _ if has_dead_letters => format!("`klamm share redrive {name}` counts their dead letters."),
-        Reason::DeliveryLimit => format!(
-            "The group keeps no dead letters, so they are not delivered again. A delivery fails if the worker releases the job or dies, or if its lock expires after share.record.lock.duration.ms. To outlast a short outage, run `klamm config alter --group {name} --config share.retry.backoff.ms=5s`. To keep failed jobs, set its errors.deadletterqueue.topic.name."
+        _ => format!(
+            "The group keeps no dead letters, because its errors.deadletterqueue.topic.name is empty. To keep such jobs, run `klamm config alter --group {name} --delete-config errors.deadletterqueue.topic.name`."
         ),
-        _ => "To keep such jobs, set the group's errors.deadletterqueue.topic.name.".to_owned(),
     };
-    // Nobody has chosen to lose these. Dead letters have their own finding.
-    let is_problem = reason == Reason::DeliveryLimit && !has_dead_letters && age < NEW;
+    // Dead letters have their own finding.
     Finding::new(Kind::GivenUp, cause, advice)
         .named(reason.name())
-        .severity(Severity::note_if(!is_problem))
+        .severity(Severity::Note)
         .count(count)
 }
 

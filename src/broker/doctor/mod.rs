@@ -16,7 +16,7 @@ pub mod causes;
 mod commits;
 pub(crate) mod fetches;
 mod habits;
-mod leaders;
+pub(crate) mod leaders;
 mod log_limit;
 pub(crate) mod losses;
 mod members;

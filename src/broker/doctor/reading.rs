@@ -81,7 +81,7 @@ impl Broker {
                 else {
                     continue;
                 };
-                let Some(mut log) = partition.log_facts() else {
+                let Some(mut log) = partition.log_facts(self.clock.wall_ms()) else {
                     continue;
                 };
                 let id = (topic.topic_id, wanted.partition);

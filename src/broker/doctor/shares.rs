@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl Broker {
     /// A position stays unknown if its coordinator does not answer in time.
-    pub(super) async fn add_share_positions(&self, groups: &mut [GroupFacts]) {
+    pub(crate) async fn add_share_positions(&self, groups: &mut [GroupFacts]) {
         // A node that hangs must not use up the time of the others.
         let mut by_node = BTreeMap::<Option<BrokerId>, Vec<_>>::new();
         for group in groups.iter_mut().filter(|it| it.readers == Readers::Share) {

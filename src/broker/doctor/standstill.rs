@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::commits;
 use super::members::Reading;
-use super::rules::{Backlog, LASTING, STARTS_MIN};
+use super::rules::{Backlog, STARTS_MIN};
 use super::track::Track;
 use klamm_base::findings::{Finding, Kind, Severity};
 use klamm_base::ids::Offset;
@@ -181,8 +181,7 @@ impl Standstill<'_> {
             self.track.next, self.track.partition
         );
         // Some programs keep their offsets elsewhere.
-        Finding::new(Kind::NeverCommits, cause, advice)
-            .severity(Severity::note_if(self.time >= LASTING))
+        Finding::new(Kind::NeverCommits, cause, advice).severity(Severity::Note)
     }
 
     fn of_workers(&self) -> Finding {

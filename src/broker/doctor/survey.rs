@@ -13,12 +13,12 @@ use super::track::{Now, Track, TrackedGroup};
 use super::verdict::drop_effects;
 use crate::Broker;
 use klamm_base::findings::Finding;
-use klamm_base::metrics::groups::GroupGauges;
+use klamm_base::metrics::groups::{GroupGauges, IdleCounts};
 use klamm_base::time::Mono;
 use klamm_coordinator::group::facts::{GroupFacts, Inquiry, Readers};
 use klamm_coordinator::group::record::owned;
 
-/// Most searches for findings in all groups at the same time. Each holds a copy of all offsets.
+/// Most searches for findings in all groups at the same time. Each holds a copy of their offsets.
 const AT_ONCE: usize = 4;
 
 pub struct Surveys {
@@ -42,13 +42,17 @@ pub struct Survey {
     pub findings: Vec<Finding>,
     /// The topics to which the requested group subscribes.
     pub subscribed: Vec<StrBytes>,
+    pub left_out: IdleCounts,
     pub is_incomplete: bool,
 }
 
 impl Broker {
-    pub async fn group_gauges(self: &Arc<Self>) -> impl Iterator<Item = GroupGauges> + use<> {
+    pub async fn group_gauges(
+        self: &Arc<Self>,
+    ) -> (impl Iterator<Item = GroupGauges> + use<>, IdleCounts) {
         let survey = self.survey(None, false).await;
-        survey.groups.into_iter().map(|it| it.gauges())
+        let gauges = survey.groups.into_iter().map(|it| it.gauges());
+        (gauges, survey.left_out)
     }
 
     /// Of one group, or of all.
@@ -75,6 +79,7 @@ impl Broker {
         self.recall(&mut census.groups);
         let mut survey = Survey {
             is_incomplete: census.is_incomplete,
+            left_out: census.left_out,
             ..Survey::default()
         };
         for facts in &mut census.groups {
@@ -121,7 +126,7 @@ impl Broker {
             let of_progress = survey.groups.iter().flat_map(|group| {
                 let config = || self.effective.share_group(&inquiry.metadata, &group.id);
                 let is_share = group.readers == Readers::Share;
-                group.findings(is_share && !config().dead_letter_topic.is_empty(), now)
+                group.findings(is_share && config().has_dead_letters(), now)
             });
             let all = survey.findings.into_iter().chain(of_progress);
             survey.findings = all.map(|it| it.at(now.wall_ms)).collect();

@@ -404,7 +404,7 @@ fn partition_without_a_commit_is_judged_by_the_fetches_of_its_member() {
         world.committed = -1;
         world.fetches(reader);
         assert_eq!(world.run(100, |_| {}), []);
-        assert_eq!(world.problems(40, World::produce), [kind]);
+        assert_eq!(world.run(40, World::produce), [kind]);
         world.assert_says(words);
         assert!(world.group.unwrap().gauges().topics.is_empty());
     }
@@ -421,7 +421,7 @@ fn group_that_began_at_the_end_is_a_problem_until_it_gets_records() {
         ..following()
     });
     assert_eq!(world.problems(20, |_| {}), [BeganAtEnd]);
-    world.assert_says("auto.offset.reset=latest");
+    world.assert_says("auto.offset.reset decides");
     let work = |world: &mut World| {
         world.produce();
         world.commit_every(5, 0);
@@ -481,7 +481,7 @@ fn busy_key_is_named_as_the_cause_of_a_lag() {
 }
 
 #[test]
-fn jobs_that_were_given_up_are_a_problem_for_an_hour_and_a_note_for_a_day() {
+fn jobs_that_were_given_up_are_a_note_for_a_day() {
     let mut world = World::new(Readers::Share, 1);
     world.unaccepted = vec![Unaccepted {
         reason: Reason::DeliveryLimit as i8,
@@ -490,8 +490,7 @@ fn jobs_that_were_given_up_are_a_problem_for_an_hour_and_a_note_for_a_day() {
         last_time: world.second * 1000,
         last_offset: 0,
     }];
-    assert_eq!(world.problems(3600, |_| {}), [GivenUp]);
-    assert_eq!(world.problems(1, |_| {}), []);
+    assert_eq!(world.problems(3600, |_| {}), []);
     world.assert_says("50 jobs were given up");
     assert_eq!(world.run(1, |world| world.second += 86_400), []);
 }
@@ -518,6 +517,22 @@ fn partition_that_waits_for_the_backlog_of_another_is_not_stuck() {
     let work = |world: &mut World| world.committed = 2000.min(world.committed + 10);
     assert_eq!(world.run(220, work), [Lagging]);
     assert!(world.run(20, work).contains(&Stuck));
+}
+
+#[test]
+fn partition_that_waits_for_a_hot_one_does_not_make_its_lag_normal() {
+    let mut world = World::new(Readers::Consumers, 1);
+    world.other_committed = Some(0);
+    let work = |world: &mut World| {
+        world.produce();
+        world.produce();
+        world.committed += 1;
+        if world.second % 100 == 0 {
+            world.other_committed = Some(world.records.len() as i64);
+        }
+    };
+    world.run(200, work);
+    assert!((0..600).all(|_| world.problems(1, work).contains(&Lagging)));
 }
 
 #[test]
@@ -666,7 +681,7 @@ fn share_group_that_began_at_the_end_is_a_problem_until_it_gets_jobs() {
         last_offset: 39,
     }];
     assert_eq!(world.problems(20, |_| {}), [BeganAtEnd]);
-    world.assert_says("skipped 40 earlier records. That is the default, share.auto.offset.reset");
+    world.assert_says("skipped 40 earlier records. share.auto.offset.reset decides");
     world.produce();
     assert_eq!(world.problems(3600, |world| world.committed = 41), []);
     assert_eq!(world.run(1, |_| {}), []);

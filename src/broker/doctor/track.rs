@@ -160,6 +160,7 @@ impl TrackedGroup {
                     all.records = all.records.saturating_add(step.records);
                     all.waited = all.waited.max(step.waited);
                     all.is_of_backlog |= step.is_of_backlog;
+                    all.is_busy |= step.is_busy;
                 }
             }
         }
@@ -403,10 +404,12 @@ impl Track {
             return None;
         }
         let done = |(offset, completed): (Offset, i32)| offset.saturating_add(completed.into());
+        let is_long = |time: Duration| time >= MIN_STALL_THRESHOLD / 2;
         let progress = Progress {
             records: done(new).saturating_sub(done(old)).max(0),
             waited: self.still_for(now),
-            is_of_backlog: self.delay(now) >= MIN_STALL_THRESHOLD / 2,
+            is_of_backlog: is_long(self.delay(now)),
+            is_busy: is_long(self.delay(now)) && !is_long(self.still_for(now)),
         };
         *self = Self {
             counted_to: self.counted_to,

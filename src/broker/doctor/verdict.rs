@@ -63,7 +63,7 @@ impl TrackedGroup {
             plural(skipped, "earlier record")
         );
         let advice = format!(
-            "That is the default, {config}=latest. To read them, stop the members, and run `klamm group reset-offsets {} --topic {} --to-earliest --execute`.",
+            "{config} decides that. To read them, stop the members, and run `klamm group reset-offsets {} --topic {} --to-earliest --execute`.",
             argument(&self.id, "GROUP"),
             argument(&topic.name, "TOPIC")
         );

@@ -66,10 +66,11 @@ impl Broker {
 /// Registers and sends heartbeats until unfenced. Returns the broker epoch.
 ///
 /// # Errors
-/// POLICY_VIOLATION if this node is more open than it may be; the errors of the registration.
+/// POLICY_VIOLATION if this node is more open than it may be, or has lost a retention; the errors of the registration.
 pub async fn join(broker: &Broker, registration: &Registration) -> Result<i64, ApiError> {
     let check_protection = || {
         let checked = broker.check_own_protection();
+        let checked = checked.and_then(|()| broker.check_own_retention());
         checked.map_err(|why| ApiError::new(ErrorCode::PolicyViolation, why))
     };
     loop {

@@ -89,7 +89,7 @@ pub fn run(broker: &Arc<Broker>, stop: &Receiver<()>) {
 }
 
 /// Compacted logs are handled by the cleaner, which knows which one it is working on.
-fn delete_old_segments(broker: &Arc<Broker>) {
+pub(crate) fn delete_old_segments(broker: &Arc<Broker>) {
     if !broker.knows_defaults() {
         return;
     }

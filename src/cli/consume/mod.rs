@@ -2,12 +2,13 @@
 
 mod decoding;
 mod membership;
+mod pipe;
 mod reading;
 mod start;
 pub(crate) mod transactions;
 mod worker;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, IsTerminal};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -18,9 +19,10 @@ use clap::{Args, ValueEnum};
 
 use self::decoding::Decoding;
 use self::membership::Membership;
+use self::pipe::Pipe;
 use self::reading::Reading;
 use self::start::{Start, positions};
-use self::transactions::{ShownTransactions, warn_of_open};
+use self::transactions::warn_of_open;
 use self::worker::Worker;
 use super::choice::chosen_topics;
 use super::connect::Connect;
@@ -47,8 +49,9 @@ use klamm_protocol::share::{ACCEPT, REJECT, RELEASE};
     after_help = "By default the command shows new records until Ctrl-C. It also reads partitions that are added, and new topics that match a pattern.
 In a pattern, * matches any text and ? matches one character; a regular expression begins with ^.
 
-In a share group, a record is acknowledged after it was printed. --exit-at-end exits when the group has completed the existing records, or
-when it has had none to deliver for 3 seconds.
+In a group, a record is committed or acknowledged when it was printed, and the program behind a pipe has read it. The command waits for
+that before it exits. In a share group, --exit-at-end exits when the group has completed the existing records, or when it has had none
+to deliver for 3 seconds.
 
 With --decode, a key or value that names no schema is shown as it is. So is one that cannot be decoded, but with a warning and the
 exit code 3.
@@ -88,8 +91,7 @@ pub struct ConsumeArgs {
     end: End,
     #[command(flatten)]
     membership: MembershipArgs,
-    /// Whether to show records of open and aborted transactions [default: read-committed with --output json,
-    /// otherwise read-uncommitted]
+    /// Whether to show records of open and aborted transactions [default: read-committed]
     #[arg(long, value_enum, value_name = "LEVEL")]
     isolation_level: Option<IsolationName>,
     /// Read from replicas in this rack, if the cluster has replica.selector.class
@@ -241,7 +243,6 @@ impl ConsumeArgs {
             from_beginning: self.begin.from_beginning,
             exit_at_end: self.end.exit_at_end,
             idle: self.end.timeout_ms,
-            has_seen_transactions: false,
         };
         worker.run().await
     }
@@ -260,6 +261,8 @@ impl ConsumeArgs {
             escape: io::stdout().is_terminal(),
         };
         let mut writer = RecordWriter::new(form, style, self.end.max_messages);
+        writer.notes_ends =
+            self.membership.group.is_some() || self.membership.share_group.is_some();
         self.decoding.set_up(&mut writer, &self.connect)?;
         Ok(writer)
     }
@@ -274,21 +277,12 @@ impl ConsumeArgs {
         let partitions = self.partitions(&choice, &counts)?;
         let isolation = match self.isolation_level {
             Some(IsolationName::ReadUncommitted) => IsolationLevel::ReadUncommitted,
-            Some(IsolationName::ReadCommitted) => IsolationLevel::ReadCommitted,
-            // An import of this output would turn aborted records into committed ones.
-            None if self.format.is_json() => IsolationLevel::ReadCommitted,
-            None => IsolationLevel::ReadUncommitted,
+            Some(IsolationName::ReadCommitted) | None => IsolationLevel::ReadCommitted,
         };
-        let mut shown = None;
-        match (self.isolation_level, isolation) {
-            (None, IsolationLevel::ReadUncommitted) => shown = Some(ShownTransactions::default()),
-            (None, IsolationLevel::ReadCommitted)
-                if self.has_last_record() || self.end.timeout_ms.is_some() =>
-            {
-                let or_else = ", or add --isolation-level read-uncommitted";
-                warn_of_open(&client, &partitions, or_else).await?
-            }
-            _ => {}
+        let has_end = self.has_last_record() || self.end.timeout_ms.is_some();
+        if has_end && self.isolation_level.is_none() {
+            let or_else = ", or add --isolation-level read-uncommitted";
+            warn_of_open(&client, &partitions, or_else).await?;
         }
         let group = self.membership.group.clone().map(|group| {
             Membership::new(
@@ -324,7 +318,8 @@ impl ConsumeArgs {
             exit_at_end: self.end.exit_at_end,
             idle: self.end.timeout_ms,
             latest: None,
-            shown,
+            out: Pipe::stdout()?,
+            printed: VecDeque::new(),
             group,
         };
         if reading.group.is_none() {

@@ -1,28 +1,28 @@
 //! The main loop of `klamm consume`: prints records until a condition ends it.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, interval, sleep};
+use tokio::time::{Instant, interval, sleep, timeout};
 
 use super::decoding;
 use super::membership::{Assigned, COMMIT_INTERVAL, Membership, warn_of_truncation};
-use super::transactions::ShownTransactions;
+use super::pipe::Pipe;
 use crate::error::{CliError, Result};
 use crate::output::{self, note};
 use crate::runtime;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{NO_LEADER_EPOCH, Offset, TimestampMs, TopicPartition};
 use klamm_client::bounds::{Bounds, bounds};
-use klamm_client::consumer::{Fetched, Polled, Position};
+
+use klamm_client::consumer::{Epochs, Fetched, Polled, Position};
 use klamm_client::name::NameOrPattern;
 use klamm_client::offsets::IsolationLevel;
 use klamm_client::records::choice::Choice;
 use klamm_client::records::latest::Latest;
-use klamm_client::records::writer::RecordWriter;
+use klamm_client::records::writer::{RecordEnd, RecordWriter};
 use klamm_client::watch::{PartitionCounts, TopicWatch};
 use klamm_client::{Client, Consumer};
 use klamm_network::connection::ClientError;
@@ -50,9 +50,24 @@ pub struct Reading {
     pub idle: Option<Duration>,
     /// The latest records, which are printed at the end.
     pub latest: Option<Latest>,
-    /// `None` if the user needs no warning of aborted records, or has got it.
-    pub shown: Option<ShownTransactions>,
+    pub out: Pipe,
+    /// In a group: the fetches whose output the reader has not taken completely.
+    pub printed: VecDeque<Printed>,
 }
+
+/// The output of one fetch.
+pub struct Printed {
+    partition: TopicPartition,
+    /// The bytes that were written before it.
+    start: u64,
+    ends: Vec<RecordEnd>,
+    epochs: Epochs,
+    /// The position after its records; `None` if not all of them were written.
+    done: Option<Position>,
+}
+
+/// After an interrupt, the time for the reader of the output to take the rest.
+const LAST_READ: Duration = Duration::from_secs(1);
 
 impl Reading {
     /// Reads until an end condition is reached, no record arrives in time, the reader of the output
@@ -70,11 +85,6 @@ impl Reading {
         };
         let written = self.write_latest();
         let left = self.leave(interrupted).await;
-        match self.shown.take() {
-            Some(shown) if result.is_ok() && !interrupted => shown.warn_at_exit(&self.client).await,
-            Some(shown) => drop(shown.warn()),
-            None => {}
-        }
         written
             .and(left)
             .and(result)
@@ -179,7 +189,6 @@ impl Reading {
             partition,
             mut records,
             position,
-            transactions,
             epochs,
             ..
         } = fetched;
@@ -189,40 +198,31 @@ impl Reading {
             .and_then(|ends| ends.get(&partition))
             .copied()
             .unwrap_or(Offset::MAX);
-        let mut done = position.min(stop);
+        let done = position.min(stop);
         Choice::keep_within(&mut records, self.times, stop);
         if let Some(decoder) = &mut self.writer.decoder {
             decoder.prepare(&partition.topic, &records).await?;
         }
         let decoder = self.writer.decoder.as_mut();
         self.choice.select(&partition, &mut records, decoder);
-        let mut offsets = Vec::new();
-        if self.shown.is_some() && !transactions.is_empty() {
-            offsets.extend(records.iter().map(|it| it.offset));
-        }
         match &mut self.latest {
             Some(latest) => latest.keep(&partition, records),
             None => {
-                let written = self.writer.write(&partition, records, &mut io::stdout());
-                done = written.map_err(CliError::Output)?.unwrap_or(done);
+                let start = self.out.written();
+                let unwritten = self.writer.write(&partition, records, &mut self.out);
+                let done = unwritten.as_ref().ok().map(|it| it.unwrap_or(done));
+                if self.group.is_some() {
+                    self.printed.push_back(Printed {
+                        partition: partition.clone(),
+                        start,
+                        ends: self.writer.take_ends(),
+                        done: done.map(|offset| position_at(&epochs, offset)),
+                        epochs,
+                    });
+                    self.note_taken();
+                }
+                unwritten.map_err(CliError::Output)?;
             }
-        }
-        if let Some(shown) = &mut self.shown {
-            offsets.retain(|it| *it < done);
-            shown.add(&partition, &transactions, &offsets);
-            if self.latest.is_none() && shown.warn() {
-                self.shown = None;
-            }
-        }
-        if let Some(group) = &mut self.group {
-            let epoch = epochs.before(done).unwrap_or(NO_LEADER_EPOCH);
-            group.done(
-                &partition,
-                Position {
-                    offset: done,
-                    epoch,
-                },
-            );
         }
         if position >= stop {
             self.consumer.remove(&partition);
@@ -230,15 +230,49 @@ impl Reading {
         Ok(())
     }
 
+    /// Lets the group commit the records that the reader of the output has taken.
+    fn note_taken(&mut self) {
+        let Some(group) = &mut self.group else {
+            return;
+        };
+        let taken = self.out.taken();
+        while let Some(first) = self.printed.front() {
+            let count = (first.ends).partition_point(|it| first.start + it.bytes <= taken);
+            match first.done.filter(|_| count == first.ends.len()) {
+                Some(done) => group.done(&first.partition, done),
+                None => {
+                    if let Some(last) = first.ends[..count].last() {
+                        group.done(
+                            &first.partition,
+                            position_at(&first.epochs, last.offset + 1),
+                        );
+                    }
+                    return;
+                }
+            }
+            self.printed.pop_front();
+        }
+    }
+
+    /// The group continues at another position, after the records that were printed so far.
+    fn continue_at(&mut self, partition: &TopicPartition, position: Position) {
+        if self.group.is_some() {
+            self.printed.push_back(Printed {
+                partition: partition.clone(),
+                start: self.out.written(),
+                ends: Vec::new(),
+                epochs: Epochs::default(),
+                done: Some(position),
+            });
+        }
+    }
+
     fn write_latest(&mut self) -> Result {
         let Some(latest) = self.latest.take() else {
             return Ok(());
         };
         let records: Vec<_> = latest.into_records().collect();
-        if let Some(shown) = &mut self.shown {
-            shown.keep(&records);
-        }
-        let written = self.writer.write_latest(records, &mut io::stdout());
+        let written = self.writer.write_latest(records, &mut self.out);
         written.map_err(CliError::Output)
     }
 
@@ -249,9 +283,7 @@ impl Reading {
         end: Position,
     ) -> Result {
         warn_of_truncation(partition, offset, end);
-        if let Some(group) = &mut self.group {
-            group.done(partition, end);
-        }
+        self.continue_at(partition, end);
         // The log may no longer reach the end of reading.
         if let Some(stop) = self
             .stop_at
@@ -298,9 +330,7 @@ impl Reading {
         note(format!(
             "warning: records of {partition} from offset {offset} {why}; continuing at offset {next}"
         ));
-        if let Some(group) = &mut self.group {
-            group.done(partition, next.into());
-        }
+        self.continue_at(partition, next.into());
         // The end of reading may have been deleted, too.
         match self.stop_at.as_ref().and_then(|ends| ends.get(partition)) {
             Some(stop) if next >= *stop => self.consumer.remove(partition),
@@ -310,6 +340,8 @@ impl Reading {
     }
 
     async fn join(&mut self) -> Result {
+        // Reading continues at the committed offsets, so it would print the records in the pipe again.
+        self.out.drained().await?;
         self.commit().await?;
         let Some(group) = &mut self.group else {
             return Ok(());
@@ -342,6 +374,7 @@ impl Reading {
     }
 
     async fn commit(&mut self) -> Result {
+        self.note_taken();
         match &mut self.group {
             Some(group) => group.commit().await,
             None => Ok(()),
@@ -349,7 +382,16 @@ impl Reading {
     }
 
     /// After an interrupt, waits only briefly.
-    async fn leave(&mut self, interrupted: bool) -> Result {
+    async fn leave(&mut self, mut interrupted: bool) -> Result {
+        if self.group.is_some() && interrupted {
+            let _ = timeout(LAST_READ, self.out.drained()).await;
+        } else if self.group.is_some() {
+            tokio::select! {
+                _ = self.out.drained() => {}
+                () = runtime::interrupted() => interrupted = true,
+            }
+        }
+        self.note_taken();
         let Some(group) = &mut self.group else {
             return Ok(());
         };
@@ -360,6 +402,11 @@ impl Reading {
         }
         group.uncommitted()
     }
+}
+
+fn position_at(epochs: &Epochs, offset: Offset) -> Position {
+    let epoch = epochs.before(offset).unwrap_or(NO_LEADER_EPOCH);
+    Position { offset, epoch }
 }
 
 async fn grown(watch: &mut Option<TopicWatch>) -> PartitionCounts {

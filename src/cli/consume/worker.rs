@@ -1,9 +1,7 @@
 //! `klamm consume --share-group`: prints records as a member of a share group, and acknowledges them.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Write};
-use std::os::fd::AsFd;
+use std::io::Write;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use super::decoding;
-use super::transactions::warn_of_share_isolation;
+use super::pipe::Pipe;
 use crate::choice::chosen_topics;
 use crate::error::{CliError, Result};
 use crate::output::{self, note};
@@ -48,7 +46,6 @@ pub struct Worker {
     pub exit_at_end: bool,
     /// How long to wait for a record.
     pub idle: Option<Duration>,
-    pub has_seen_transactions: bool,
 }
 
 impl Worker {
@@ -81,14 +78,12 @@ impl Worker {
         let new: BTreeMap<_, _> = new
             .map(|(it, bounds)| (it.clone(), bounds.earliest))
             .collect();
-        let has_start = new.is_empty() || self.from_beginning && self.begin_at(&new).await?;
-        if !has_start {
+        if self.from_beginning && !new.is_empty() && !self.begin_at(&new).await? {
             note(format!(
-                "Group {} has not read {} yet, and begins there as share.auto.offset.reset says: by default at the end. \
-                 To read existing records, stop its members and run 'klamm group reset-offsets'. \
-                 A new group without other members only needs --from-beginning.",
+                "warning: group {} has other members, so --from-beginning has no effect. In {}, it begins where \
+                 share.auto.offset.reset says. To choose that, stop its members and run 'klamm group reset-offsets'.",
                 escaped(&self.group),
-                plural(new.len() as i64, "partition")
+                plural(new.len() as i64, "new partition")
             ));
         }
         consumer.join().await?;
@@ -129,11 +124,7 @@ impl Worker {
             let (is_answered, jobs) = (polled.is_some(), polled.unwrap_or_default());
             let (has_jobs, has_more) = (!jobs.is_empty(), jobs.iter().any(is_before_end));
             if has_jobs {
-                let has_transactions = jobs.iter().any(|it| it.has_transactions);
                 self.print_and_acknowledge(consumer, jobs).await?;
-                if has_transactions && !std::mem::replace(&mut self.has_seen_transactions, true) {
-                    warn_of_share_isolation(&self.client, &self.group).await;
-                }
                 last_record = Instant::now();
             }
             if has_jobs || !is_answered {
@@ -168,15 +159,16 @@ impl Worker {
                 decoder.prepare(&it.partition.topic, &it.records).await?;
             }
         }
-        let (output, printed) = self.writer.output_of(&jobs).map_err(CliError::Output)?;
-        let mut flush = pin!(print_in_background(output));
-        loop {
-            if let Ok(flushed) = timeout(consumer.renewal_interval(), &mut flush).await {
-                break flushed?;
+        let output = self.writer.output_of(&jobs).map_err(CliError::Output)?;
+        let mut printing = pin!(print_in_background(Pipe::stdout()?, output));
+        let (taken, result) = loop {
+            if let Ok(printed) = timeout(consumer.renewal_interval(), &mut printing).await {
+                break printed;
             }
             // If this fails and the locks expire, the acknowledgement reports it.
             let _ = consumer.renew(&jobs).await;
-        }
+        };
+        let printed = (self.writer.take_ends()).partition_point(|it| it.bytes <= taken);
         if let Err(error) = consumer.acknowledge(jobs, printed, self.answer).await {
             let (records, error) = (plural(printed as i64, "record"), error.to_string());
             let error = escaped(&error);
@@ -184,7 +176,7 @@ impl Worker {
                 "warning: could not acknowledge {records}, which may be delivered again: {error}"
             ));
         }
-        Ok(())
+        result
     }
 
     /// Whether the group has completed all records before these ends.
@@ -199,11 +191,14 @@ impl Worker {
     }
 }
 
-/// Prints on another thread, so that the caller can work while the reader is slow.
-async fn print_in_background(bytes: Vec<u8>) -> Result {
-    let out = io::stdout().as_fd().try_clone_to_owned();
-    let mut out = File::from(out.map_err(CliError::Output)?);
-    let writing = tokio::task::spawn_blocking(move || out.write_all(&bytes));
-    let written = writing.await.expect("writing does not panic");
-    written.map_err(CliError::Output)
+/// Prints on another thread, so that the caller can work while the reader is slow. Returns the bytes that the
+/// reader has taken, which are all unless there is an error.
+async fn print_in_background(mut out: Pipe, bytes: Vec<u8>) -> (u64, Result) {
+    let writing = tokio::task::spawn_blocking(move || (out.write_all(&bytes), out));
+    let (written, out) = writing.await.expect("writing does not panic");
+    let result = match written {
+        Ok(()) => out.drained().await,
+        Err(error) => Err(CliError::Output(error)),
+    };
+    (out.taken(), result)
 }

@@ -144,6 +144,11 @@ pub fn decode(key: &[u8], value: Option<&[u8]>) -> (Key, Option<Value>) {
             KeyData::Json(record.key_json()),
             record.value_json().map(ValueData::Json),
         ),
+        Ok(Record::Start(record)) => (
+            None,
+            KeyData::Json(record.key_json()),
+            record.value_json().map(ValueData::Json),
+        ),
         Err(error) => {
             let name = number
                 .and_then(|number| KEYS.get(usize::try_from(number).ok()?))

@@ -10,6 +10,8 @@ use crate::error::{CliError, Result};
 use crate::outcome::tell_failures;
 use crate::output::{Format, note};
 use crate::runtime::{interrupted, unless_interrupted};
+use klamm_base::ErrorCode;
+use klamm_base::config::group::dead_letter_topic;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::visible::escaped;
 use klamm_client::Client;
@@ -20,11 +22,11 @@ use klamm_client::words::plural;
 #[derive(Args)]
 #[command(
     after_help = "Each record is appended to its partition again, with its key, value and headers. So every group that
-reads the topic gets it again.
+reads the topic gets it again. Jobs that an operator has skipped are left out; --skipped-jobs sends only those.
 
 The command commits its progress in the group klamm-redrive-GROUP, whose offsets do not expire. The next run sends only newer
 dead letters, and those that had to be skipped. After a run was killed or has failed, the next one sends no record twice
-if it starts within producer.id.expiration.ms (1 day). Two runs at once may send records twice.
+if it starts within producer.id.expiration.ms (1 day). Of two runs at once, one stops.
 
 Examples:
   klamm share redrive workers
@@ -35,7 +37,7 @@ pub struct Redrive {
     #[arg(value_name = "GROUP")]
     group: String,
 
-    /// Topic with the dead letters [default: the group's errors.deadletterqueue.topic.name]
+    /// Topic with the dead letters [default: the group's dead-letter topic]
     #[arg(long, value_name = "TOPIC")]
     from: Option<String>,
 
@@ -50,11 +52,24 @@ pub struct Redrive {
     /// Give up the dead letters that this run cannot send, so that later runs do not try them again
     #[arg(long, requires = "execute")]
     forget_skipped: bool,
+
+    /// Send back the jobs that were skipped with `klamm share skip`, instead of the failed ones
+    #[arg(long)]
+    skipped_jobs: bool,
 }
 
 impl Redrive {
     pub async fn run(self, client: Arc<Client>, format: Format) -> Result {
-        let mut run = unless_interrupted(self.open(client)).await?;
+        let from = unless_interrupted(self.dead_letter_topic(&client)).await?;
+        let Some(mut run) = unless_interrupted(self.open(client, &from)).await? else {
+            let summary = Summary {
+                from,
+                executed: self.execute,
+                ..Summary::default()
+            };
+            let text = || format!("Group {} has no dead letters.\n", escaped(&self.group));
+            return format.print(&summary, text);
+        };
         let result = finish(&mut run).await;
         let summary = run.summary();
         if result.is_ok() || !summary.records.is_empty() {
@@ -72,17 +87,30 @@ impl Redrive {
         tell_failures(summary.skipped, all, "dead letters")
     }
 
-    async fn open(&self, client: Arc<Client>) -> Result<redrive::Redrive> {
-        let from = self.dead_letter_topic(&client).await?;
-        let topic = existing_topic(&client, &from).await?;
+    /// `None` if the group has never had a dead letter, so that klamm has not created their topic.
+    async fn open(&self, client: Arc<Client>, from: &str) -> Result<Option<redrive::Redrive>> {
+        let is_own = dead_letter_topic(&self.group, None).is_some_and(|name| name == from);
+        let topic = match client.topic(from, false).await {
+            Err(error) if is_own && error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                if client.share_offsets(&self.group).await?.starts.is_empty() {
+                    return Err(CliError::failed_with_tip(
+                        format!("there is no share group {} with offsets", self.group),
+                        "'klamm group list' shows the groups",
+                    ));
+                }
+                return Ok(None);
+            }
+            _ => existing_topic(&client, from).await?,
+        };
         let options = RedriveOptions {
             group: self.group.clone(),
             execute: self.execute,
             forget_skipped: self.forget_skipped,
             read_max_bytes: DECOMPRESSED_LIMIT,
+            skipped_jobs: self.skipped_jobs,
         };
         let run = redrive::Redrive::open(client, &topic, options).await;
-        run.map_err(explained)
+        run.map(Some).map_err(explained)
     }
 
     async fn dead_letter_topic(&self, client: &Client) -> Result<String> {
@@ -91,7 +119,10 @@ impl Redrive {
         }
         client.dead_letter_topic(&self.group).await?.ok_or_else(|| {
             CliError::failed_with_tip(
-                format!("group {} has no {TOPIC_KEY}", self.group),
+                format!(
+                    "group {} keeps no dead letters, because its {TOPIC_KEY} is empty",
+                    self.group
+                ),
                 "name the topic with its dead letters with --from",
             )
         })
@@ -140,6 +171,10 @@ fn explained(error: RedriveError) -> CliError {
         RedriveError::Deleted(_) => CliError::failed_with_tip(
             error.to_string(),
             "run the same command again to continue after them",
+        ),
+        RedriveError::Overtaken => CliError::failed_with_tip(
+            error.to_string(),
+            "wait until the other one has ended; no record was sent twice",
         ),
         RedriveError::Interrupted => CliError::Interrupted,
     }

@@ -12,11 +12,14 @@ use crate::output::{Format, Table, or_dash};
 use crate::settings::with_unit;
 use klamm_base::config::def::TOPIC;
 use klamm_base::metadata::uuid64;
+use klamm_base::visible::escaped;
 use klamm_client::cluster::Topics;
 use klamm_client::configs::ConfigResource;
+use klamm_client::doctor::Held;
 use klamm_client::metadata::{Partition, Topic};
 use klamm_client::name::NameOrPattern;
 use klamm_client::watch::PartitionCounts;
+use klamm_client::words::plural;
 use klamm_client::words::{list, size};
 use klamm_client::{Client, ClusterMetadata};
 use klamm_network::connection::{ClientError, kafka_name};
@@ -50,6 +53,8 @@ struct Described {
     replication_factor: usize,
     /// Keys that are set on the topic itself.
     configs: Vec<Config>,
+    /// Expired records that stay, because a group has not read them.
+    held: Vec<Held>,
     partitions: Vec<Row>,
 }
 
@@ -146,7 +151,12 @@ impl Describe {
             });
         }
         if !filters {
-            add_compaction(client, &metadata, &mut described).await;
+            let topics = Vec::from_iter(metadata.topics.values());
+            let compaction = add_compaction(client, &metadata, &mut described);
+            let ((), mut held) = tokio::join!(compaction, client.held_records(&topics));
+            for topic in &mut described {
+                topic.held = held.remove(&topic.name).unwrap_or_default();
+            }
         }
         show(
             format,
@@ -177,6 +187,7 @@ fn describe(topic: &Topic, partitions: Vec<Row>) -> Described {
             .first()
             .map_or(0, Partition::replication_factor),
         configs: Vec::new(),
+        held: Vec::new(),
         partitions,
     }
 }
@@ -251,16 +262,26 @@ fn text(topics: &[Described], filtered: bool) -> String {
             format!("{name}={}", with_unit(&TOPIC, name, value))
         });
         format!(
-            "{}\n  id                  {}\n  partitions          {}\n  replication factor  {}\n  configuration       {}\n\n{}",
+            "{}\n  id                  {}\n  partitions          {}\n  replication factor  {}\n  configuration       {}\n{}\n{}",
             topic.name,
             topic.id,
             topic.partition_count,
             topic.replication_factor,
             list(configs),
+            topic.held.iter().map(held_line).collect::<String>(),
             partitions(topic.partitions.iter().map(|row| (topic, row)), false),
         )
     };
     topics.iter().map(text).collect::<Vec<_>>().join("\n")
+}
+
+fn held_line(held: &Held) -> String {
+    let reader = match &held.group {
+        Some(group) => format!("group {}", escaped(group)),
+        None => "groups that are unknown or hidden".to_owned(),
+    };
+    let (records, bytes) = (plural(held.offsets, "expired record"), size(held.bytes));
+    format!("  kept                {records} ({bytes}) for {reader}\n")
 }
 
 fn partitions<'a>(rows: impl Iterator<Item = (&'a Described, &'a Row)>, named: bool) -> String {

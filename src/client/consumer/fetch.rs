@@ -11,7 +11,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId as WireBrokerId, FetchRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::aborted::{AbortedTransactions, TransactionStep};
+use crate::aborted::AbortedTransactions;
 use crate::cluster::{Client, topic_name};
 use crate::offsets::IsolationLevel;
 use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER_EPOCH, Offset, TopicId, TopicPartition};
@@ -61,8 +61,6 @@ pub struct Fetched {
     /// The offset of the next fetch.
     pub position: Offset,
     pub high_watermark: Offset,
-    /// The transactional batches and markers up to `position`, unless only committed records are read.
-    pub transactions: Vec<TransactionStep>,
     pub epochs: Epochs,
 }
 
@@ -224,14 +222,11 @@ pub(crate) fn read(
         partition: partition.clone(),
         reason,
     };
-    let (mut records, mut transactions) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
     let (mut next, mut epochs) = (position, Epochs::default());
     for batch in owned::decode(&bytes, options.batch_max_bytes) {
         let taken = batch.map_err(|error| error.to_string()).and_then(|batch| {
             epochs.add(batch.header.base_offset, batch.header.leader_epoch);
-            if options.isolation == IsolationLevel::ReadUncommitted {
-                transactions.extend(TransactionStep::of(&batch));
-            }
             match aborted.skips(&batch) {
                 true => Ok((Vec::new(), batch.header.next_offset())),
                 false => records_from(position, &batch, room),
@@ -256,7 +251,6 @@ pub(crate) fn read(
         records,
         position: next,
         high_watermark: data.high_watermark,
-        transactions,
         epochs,
     }))
 }

@@ -21,7 +21,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Fetched, memory_of};
+pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Epochs, Fetched, memory_of};
 use self::fetch::{fetch, read};
 pub use self::late::{PATIENT_WAIT, are_records_late, is_no_records, no_records_from};
 pub use self::truncation::Position;

@@ -15,7 +15,7 @@ use crate::cluster::Topics;
 use crate::offsets::IsolationLevel;
 use crate::redrive::{Newest, Redrive, RedriveError, RedriveOptions};
 use crate::words::{argument, duration, plural};
-use klamm_base::findings::{Finding, Kind, Severity};
+use klamm_base::findings::{Finding, Kind};
 use klamm_base::ids::{TimestampMs, TopicPartition};
 use klamm_protocol::doctor::DeadLetterQueue;
 
@@ -79,6 +79,7 @@ impl Diagnosis {
                 execute: false,
                 forget_skipped: false,
                 read_max_bytes: READ_BYTES,
+                skipped_jobs: false,
             };
             let run = Redrive::open(client.clone(), &topics[queue.topic.as_str()], options).await?;
             if let Some(finding) = finding(queue, &run.newest().await?, self.now) {
@@ -91,27 +92,19 @@ impl Diagnosis {
 
 fn finding(queue: &DeadLetterQueue, letters: &Newest, now: TimestampMs) -> Option<Finding> {
     let age = Some(now.saturating_sub(letters.timestamp?)).filter(|age| *age < NEW_MS)?;
-    let mut cause = format!(
+    let cause = format!(
         "The group has {}{} in {}. The newest is {} old.",
         if letters.has_more { "at least " } else { "" },
         plural(letters.count as i64, "dead letter"),
         queue.topic,
         duration(age)
     );
-    if letters.skipped > 0 {
-        cause += &format!(
-            " An operator has skipped {} on purpose, which a redrive runs again.",
-            plural(letters.skipped as i64, "job")
-        );
-    }
     let advice = format!(
         "Remove the cause, and send them back with `klamm share redrive {} --execute`.",
         argument(&queue.group, "GROUP")
     );
-    let finding = Finding::new(Kind::DeadLetters, cause, advice)
-        .severity(Severity::note_if(letters.skipped == letters.count));
     Some(
-        finding
+        Finding::new(Kind::DeadLetters, cause, advice)
             .group(&queue.group)
             .topic(&queue.topic)
             .count(letters.count)

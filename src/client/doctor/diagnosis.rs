@@ -23,6 +23,7 @@ pub struct Diagnosis {
     by_identity: BTreeMap<u64, Finding>,
     omitted: usize,
     unknown_partitions: i64,
+    idle_groups: i64,
     /// Whether the user lacks Describe on the cluster.
     pub(super) is_cluster_hidden: bool,
     /// Of the group in the filter, if it exists.
@@ -46,6 +47,7 @@ impl Diagnosis {
         self.now = self.now.max(response.now);
         self.omitted += response.omitted.max(0) as usize;
         self.unknown_partitions += i64::from(response.unknown_partitions);
+        self.idle_groups += response.idle_groups;
         self.is_cluster_hidden |= !response.may_describe_cluster;
         self.dead_letter_queues.extend(response.dead_letter_queues);
         if let Some(topics) = response.group_topics {
@@ -118,6 +120,10 @@ impl Diagnosis {
             notes.push(format!("The lag of groups is unknown in {partitions}, because a leader is missing or does not answer."));
         }
         let is_complete = notes.is_empty();
+        if self.idle_groups > 0 {
+            let groups = plural(self.idle_groups, "group");
+            notes.push(format!("Left out {groups} without a member or a commit in the last hour. `klamm doctor --group GROUP` checks one."));
+        }
         if self.is_cluster_hidden {
             notes.push("This user may not describe the cluster, so its state, failed logins and the denied requests of other users are left out.".into());
         }

@@ -47,6 +47,7 @@ impl Client {
             topic: None,
             group: Some(group.to_owned().into()),
             is_for_coordinator: true,
+            wants_only_holds: false,
         };
         let connection = self.coordinator(Coordinated::Group(group)).await.ok()?;
         let mut response = ask_node(&connection, &request).await.ok()?;

@@ -3,6 +3,7 @@
 mod dead_letters;
 mod diagnosis;
 mod group;
+mod holds;
 mod report;
 
 use std::time::Duration;
@@ -11,6 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 
 pub use self::diagnosis::Diagnosis;
 pub use self::group::GroupDiagnosis;
+pub use self::holds::Held;
 pub use self::report::{Listed, Report};
 use crate::Client;
 use crate::cluster::Topics;
@@ -43,6 +45,7 @@ impl Diagnosis {
             topic: filter.topic.clone().map(StrBytes::from_string),
             group: filter.group.clone().map(StrBytes::from_string),
             is_for_coordinator: false,
+            wants_only_holds: false,
         };
         let mut diagnosis = Self::new(filter);
         let gaps = ask_every_node(client, &request, |response| diagnosis.add(response)).await?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::offset_commit_request::{
@@ -19,6 +20,7 @@ use crate::leaders::PerPartition;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, Offset, TopicPartition};
 use klamm_network::connection::ClientError;
+use klamm_protocol::conditional_commit::{EXPECTED_TAG, expectation};
 use klamm_protocol::events::RESET_TAG;
 
 /// The last version with topic names; later ones have only topic ids.
@@ -60,10 +62,12 @@ impl Default for Membership {
 
 /// Why offsets are committed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum Purpose<'a> {
     Consuming,
     /// The progress of a command. It does not expire.
     Progress,
+    /// The same, unless somebody else has committed meanwhile.
+    ExclusiveProgress(&'a Bytes),
     Reset,
 }
 
@@ -237,13 +241,35 @@ impl Client {
         group: &str,
         offsets: &BTreeMap<TopicPartition, (Offset, String)>,
     ) -> Result<(), ClientError> {
-        let answers = (self.commit(
-            group,
-            &Membership::default(),
-            &with_metadata(offsets),
-            Purpose::Progress,
-        ))
-        .await?;
+        self.store_progress(group, offsets, Purpose::Progress).await
+    }
+
+    /// Like [`Self::commit_progress`], but fails with INVALID_UPDATE_VERSION unless the partition still has the
+    /// `expected` offset and metadata. Only klamm checks that.
+    pub async fn replace_progress(
+        &self,
+        group: &str,
+        partition: &TopicPartition,
+        expected: Option<&(Offset, String)>,
+        progress: (Offset, String),
+    ) -> Result<(), ClientError> {
+        let expected = expectation(expected.map(|(offset, metadata)| (*offset, &**metadata)));
+        let purpose = match self.retrying(|| self.any()).await?.versions().is_klamm() {
+            true => Purpose::ExclusiveProgress(&expected),
+            false => Purpose::Progress,
+        };
+        let offsets = [(partition.clone(), progress)].into();
+        self.store_progress(group, &offsets, purpose).await
+    }
+
+    async fn store_progress(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, (Offset, String)>,
+        purpose: Purpose<'_>,
+    ) -> Result<(), ClientError> {
+        let (outsider, rows) = (Membership::default(), with_metadata(offsets));
+        let answers = self.commit(group, &outsider, &rows, purpose).await?;
         answers.into_iter().try_for_each(|(partition, answer)| {
             let subject = || format!("offset of group {group} in {partition}");
             answer.map_err(|code| ClientError::refused(subject(), code))
@@ -255,11 +281,12 @@ impl Client {
         group: &str,
         membership: &Membership,
         rows: &[Row<'_>],
-        purpose: Purpose,
+        purpose: Purpose<'_>,
     ) -> Result<PerPartition<()>, ClientError> {
         let (most, retention_ms) = match purpose {
             Purpose::Progress => (OWN_RETENTION, FOREVER_MS),
-            Purpose::Consuming | Purpose::Reset => (NAMES, -1),
+            // klamm knows the groups of its commands by their names.
+            Purpose::Consuming | Purpose::Reset | Purpose::ExclusiveProgress(_) => (NAMES, -1),
         };
         let mut topics = BTreeMap::<&str, Vec<OffsetCommitRequestPartition>>::new();
         for Row {
@@ -268,11 +295,14 @@ impl Client {
             metadata,
         } in rows
         {
-            let row = OffsetCommitRequestPartition::default()
+            let mut row = OffsetCommitRequestPartition::default()
                 .with_partition_index(partition.partition)
                 .with_committed_offset(position.offset)
                 .with_committed_leader_epoch(position.epoch)
                 .with_committed_metadata(Some(StrBytes::from_string((*metadata).to_owned())));
+            if let Purpose::ExclusiveProgress(expected) = purpose {
+                row = row.with_unknown_tagged_field(EXPECTED_TAG, expected.clone());
+            }
             topics.entry(&partition.topic).or_default().push(row);
         }
         let topic = |(name, rows): (&&str, &Vec<OffsetCommitRequestPartition>)| {

@@ -30,6 +30,17 @@ pub struct RecordWriter {
     pub decoder: Option<Decoder>,
     /// Called before the first record that seems to have a schema.
     pub on_schema: Option<fn()>,
+    /// Whether the caller wants [`Self::take_ends`].
+    pub notes_ends: bool,
+    ends: Vec<RecordEnd>,
+}
+
+/// Where a record ends in the output.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordEnd {
+    /// Counted from the first byte of the call that has written the record.
+    pub bytes: u64,
+    pub offset: Offset,
 }
 
 impl RecordWriter {
@@ -42,7 +53,14 @@ impl RecordWriter {
             limit,
             decoder: None,
             on_schema: None,
+            notes_ends: false,
+            ends: Vec::new(),
         }
+    }
+
+    /// The ends of the records of the last call that has written any.
+    pub fn take_ends(&mut self) -> Vec<RecordEnd> {
+        std::mem::take(&mut self.ends)
     }
 
     pub fn is_limited(&self) -> bool {
@@ -90,15 +108,14 @@ impl RecordWriter {
         self.flush_from(0, out)
     }
 
-    /// Returns the output for the records of a share group, and the number of records in it.
-    pub fn output_of(&mut self, jobs: &[Jobs]) -> io::Result<(Vec<u8>, usize)> {
-        let mut count = 0;
+    /// Returns the output for the records of a share group.
+    pub fn output_of(&mut self, jobs: &[Jobs]) -> io::Result<Vec<u8>> {
         for of_partition in jobs {
             for record in &of_partition.records {
-                count += usize::from(self.add(&of_partition.partition, record)?);
+                self.add(&of_partition.partition, record)?;
             }
         }
-        Ok((std::mem::take(&mut self.buffer), count))
+        Ok(std::mem::take(&mut self.buffer))
     }
 
     /// Adds a record to the buffer; `false` if the limit was reached.
@@ -107,6 +124,7 @@ impl RecordWriter {
             return Ok(false);
         }
         self.written += 1;
+        let start = self.buffer.len();
         if let Some(on_schema) = self.on_schema.take_if(|_| names_schema(record)) {
             on_schema();
         }
@@ -121,6 +139,13 @@ impl RecordWriter {
                 };
                 self.append(from, &decoded.record, &decoded.outcomes, originals)?;
             }
+        }
+        if self.notes_ends {
+            let before = self.ends.last().map_or(0, |it| it.bytes);
+            self.ends.push(RecordEnd {
+                bytes: before + (self.buffer.len() - start) as u64,
+                offset: record.offset,
+            });
         }
         Ok(true)
     }

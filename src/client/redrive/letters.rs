@@ -2,6 +2,7 @@
 //!
 //! Invariant: an [`Attempt`] is committed before its records are sent. If a run ends without the
 //! result, the next one repeats the attempt, and the brokers drop the batches that they already have.
+//! Each commit names the one before it, so of two runs at once, only one gets to its next attempt.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -16,8 +17,8 @@ use crate::Client;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_network::connection::ClientError;
-use klamm_protocol::dead_letter::CANCELLED;
 pub use klamm_protocol::dead_letter::progress_group;
+use klamm_protocol::dead_letter::{CANCELLED, SKIPPED, progress_group_of_skipped};
 use klamm_protocol::record::owned::Record;
 
 /// No further letter is added to a portion of this size.
@@ -34,6 +35,26 @@ pub struct RedriveOptions {
     pub forget_skipped: bool,
     /// Maximum decompressed size of a batch, and of the records that one read keeps.
     pub read_max_bytes: usize,
+    /// Whether to take only the jobs that an operator has skipped. Otherwise these are left out.
+    pub skipped_jobs: bool,
+}
+
+impl RedriveOptions {
+    /// Either kind of letter has its own progress, so that a run passes the other kind.
+    pub(super) fn progress_group(&self) -> String {
+        match self.skipped_jobs {
+            true => progress_group_of_skipped(&self.group),
+            false => progress_group(&self.group),
+        }
+    }
+}
+
+/// Whether a run for this group, with or without `skipped_jobs`, sends the letter back.
+pub(super) fn is_sent_back(letter: &Record, group: &str, skipped_jobs: bool) -> bool {
+    let message = origins::header(letter, "message");
+    origins::header(letter, "group") == Some(group)
+        && message != Some(CANCELLED)
+        && (message == Some(SKIPPED)) == skipped_jobs
 }
 
 #[derive(Default, Serialize)]
@@ -52,7 +73,10 @@ pub struct Summary {
 pub struct Source {
     pub partition: TopicPartition,
     pub progress: Progress,
-    pub committed: Option<Progress>,
+    /// The offset and metadata that the coordinator has, unless another run has committed since.
+    pub(super) committed: Option<(Offset, String)>,
+    /// Whether this run has committed.
+    pub(super) has_committed: bool,
     /// The log end offset at the start. Records that fail again must not go round in circles.
     pub end: Offset,
     /// This run has dealt with all earlier offsets.
@@ -98,11 +122,15 @@ impl DeadLetters {
 
     /// Commits the progress, if it has changed and this run sends records.
     pub async fn commit(&self, source: &mut Source) -> Result<(), ClientError> {
-        if self.options.execute && source.committed.as_ref() != Some(&source.progress) {
-            let offsets = [(source.partition.clone(), source.progress.stored())].into();
-            let group = progress_group(&self.options.group);
-            self.client.commit_progress(&group, &offsets).await?;
-            source.committed = Some(source.progress.clone());
+        let progress = source.progress.stored();
+        let is_stored = source.has_committed && source.committed.as_ref() == Some(&progress);
+        if self.options.execute && !is_stored {
+            let (group, expected) = (self.options.progress_group(), source.committed.as_ref());
+            (self
+                .client
+                .replace_progress(&group, &source.partition, expected, progress.clone()))
+            .await?;
+            (source.committed, source.has_committed) = (Some(progress), true);
         }
         Ok(())
     }
@@ -130,8 +158,7 @@ impl DeadLetters {
         let is_open = |it: &Record| {
             it.offset < source.end
                 && source.progress.next_open(it.offset) == it.offset
-                && origins::header(it, "group") == Some(&self.options.group)
-                && origins::header(it, "message") != Some(CANCELLED)
+                && is_sent_back(it, &self.options.group, self.options.skipped_jobs)
         };
         let max_bytes = self.options.read_max_bytes;
         let fetched = read(&self.client, &source.partition, offset, max_bytes).await?;

@@ -6,6 +6,7 @@ mod letters;
 mod origins;
 pub mod progress;
 mod sending;
+pub mod waiting;
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -22,9 +23,10 @@ use crate::configs::ConfigResource;
 use crate::metadata::Topic;
 use crate::offsets::IsolationLevel;
 use klamm_base::ErrorCode;
+use klamm_base::config::group::dead_letter_topic;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_network::connection::ClientError;
-use klamm_protocol::dead_letter::SKIPPED;
+use klamm_protocol::conditional_commit::CHANGED_MEANWHILE;
 use klamm_protocol::record::owned::Record;
 
 /// Begins the subject of an error about the configs of a group.
@@ -43,7 +45,9 @@ type Step<'a, T> = LocalBoxFuture<'a, Result<T, RedriveError>>;
 #[derive(Debug, thiserror::Error)]
 pub enum RedriveError {
     #[error(transparent)]
-    Client(#[from] ClientError),
+    Client(ClientError),
+    #[error("another redrive of this group is running, so this one has stopped")]
+    Overtaken,
     /// The next run continues after them.
     #[error("dead letters of {0} were deleted before they were read")]
     Deleted(TopicPartition),
@@ -51,12 +55,19 @@ pub enum RedriveError {
     Interrupted,
 }
 
+impl From<ClientError> for RedriveError {
+    fn from(error: ClientError) -> Self {
+        match error.code() {
+            Some(CHANGED_MEANWHILE) => Self::Overtaken,
+            _ => Self::Client(error),
+        }
+    }
+}
+
 /// The letters near the end of the dead-letter topic that were not sent back.
 #[derive(Default)]
 pub struct Newest {
     pub count: usize,
-    /// Those of them whose jobs an operator has skipped.
-    pub skipped: usize,
     /// Whether other offsets, which were not read, may have more of them.
     pub has_more: bool,
     /// The time of the newest one.
@@ -76,7 +87,7 @@ pub struct Redrive {
 }
 
 impl Client {
-    /// `None` if the group has no dead-letter topic.
+    /// `None` if the group keeps no dead letters. The topic exists only after the first one.
     pub async fn dead_letter_topic(&self, group: &str) -> Result<Option<String>, ClientError> {
         let resource = ConfigResource::Group(group.to_owned());
         let entries = self.describe_configs(&resource, false).await;
@@ -88,7 +99,10 @@ impl Client {
             _ => error,
         })?;
         let entry = entries.into_iter().find(|it| it.name == TOPIC_KEY);
-        Ok(entry.and_then(|it| it.value).filter(|it| !it.is_empty()))
+        Ok(dead_letter_topic(
+            group,
+            entry.and_then(|it| it.value).as_deref(),
+        ))
     }
 }
 
@@ -96,26 +110,9 @@ impl Redrive {
     /// `from` is the dead-letter topic. Changes nothing.
     pub fn open(client: Arc<Client>, from: &Topic, options: RedriveOptions) -> Step<'_, Self> {
         Box::pin(async move {
-            let numbers = from.partitions.iter().map(|it| it.partition);
-            let partitions: Vec<_> = numbers
-                .map(|number| TopicPartition::new(&*from.name, number))
-                .collect();
-            let group = progress_group(&options.group);
-            let committed = client.committed_offsets(&group).await?;
-            let ends = bounds(&client, &partitions, IsolationLevel::ReadUncommitted).await?;
-            let sources = ends.into_iter().map(|(partition, bounds)| {
-                let stored = committed.get(&partition);
-                let stored = stored.map(|it| (it.offset, &*it.metadata));
-                Source {
-                    progress: Progress::load(stored, from.id, bounds),
-                    committed: None,
-                    partition,
-                    end: bounds.latest,
-                    next: 0,
-                }
-            });
+            let sources = sources(&client, from, &options.progress_group()).await?;
             Ok(Self {
-                sources: sources.collect(),
+                sources,
                 letters: DeadLetters::open(client, &from.name, options).await?,
                 has_begun: false,
                 fetched: None,
@@ -210,8 +207,6 @@ impl Redrive {
                         break;
                     };
                     newest.count += letters.len();
-                    let is_skipped = |it: &&Record| origins::header(it, "message") == Some(SKIPPED);
-                    newest.skipped += letters.iter().filter(is_skipped).count();
                     let latest = letters.iter().map(|it| it.timestamp).max();
                     newest.timestamp = newest.timestamp.max(latest);
                     next = source.progress.next_open(position);
@@ -221,6 +216,33 @@ impl Redrive {
             Ok(newest)
         })
     }
+}
+
+/// The partitions of a dead-letter topic, with the progress that `group` stores.
+async fn sources(
+    client: &Client,
+    from: &Topic,
+    group: &str,
+) -> Result<VecDeque<Source>, ClientError> {
+    let numbers = from.partitions.iter().map(|it| it.partition);
+    let partitions = Vec::from_iter(numbers.map(|number| TopicPartition::new(&*from.name, number)));
+    let mut committed = client.committed_offsets(group).await?;
+    let ends = bounds(client, &partitions, IsolationLevel::ReadUncommitted).await?;
+    let sources = ends.into_iter().map(|(partition, bounds)| {
+        let committed = committed
+            .remove(&partition)
+            .map(|it| (it.offset, it.metadata));
+        let stored = committed.as_ref().map(|(offset, text)| (*offset, &**text));
+        Source {
+            progress: Progress::load(stored, from.id, bounds),
+            committed,
+            has_committed: false,
+            partition,
+            end: bounds.latest,
+            next: 0,
+        }
+    });
+    Ok(sources.collect())
 }
 
 async fn unless<T>(

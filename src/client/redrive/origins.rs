@@ -97,8 +97,8 @@ impl Origins {
         // The letters of older versions and of Kafka have no id.
         let topic_id = header(&letter, "topic.id");
         let is_same_topic = topic_id.map(|it| uuid64::parse(it) == Some(id));
-        (letter.headers).retain(|(name, _)| !is_header_of_broker(name));
-        if letter.key.is_some() || letter.value.is_some() || !letter.headers.is_empty() {
+        if has_copy(&letter) {
+            (letter.headers).retain(|(name, _)| !is_header_of_broker(name));
             if to.partition >= count {
                 let by_key = letter.key.as_ref().map(|key| partition_for_key(key, count));
                 to.partition = by_key.unwrap_or(to.partition % count);
@@ -169,7 +169,14 @@ pub(super) fn header<'a>(letter: &'a Record, name: &str) -> Option<&'a str> {
     std::str::from_utf8(value.as_ref()?).ok()
 }
 
-fn origin(letter: &Record) -> Option<(TopicPartition, Offset)> {
+pub(super) fn has_copy(letter: &Record) -> bool {
+    let mut headers = letter.headers.iter();
+    letter.key.is_some()
+        || letter.value.is_some()
+        || headers.any(|(name, _)| !is_header_of_broker(name))
+}
+
+pub(super) fn origin(letter: &Record) -> Option<(TopicPartition, Offset)> {
     let header = |name| header(letter, name);
     let number = header("partition")?.parse().ok();
     let partition = TopicPartition::new(header("topic")?, number.filter(|it| *it >= 0)?);

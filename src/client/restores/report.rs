@@ -44,8 +44,6 @@ pub struct Report<'a> {
     /// The present topic with this name is deleted.
     replaces: bool,
     configs: BTreeMap<&'a str, &'a str>,
-    /// Retention deletes the restored records from before this time.
-    expired_before: Option<TimestampMs>,
     exceeds_retention_bytes: bool,
     /// The times for `--at` of other deleted topics with the same name.
     other_deletions: &'a [TimestampMs],
@@ -84,7 +82,6 @@ impl<'a> Report<'a> {
                 .iter()
                 .map(|it| (&*it.key, &*it.value))
                 .collect(),
-            expired_before: begun.expired_before_ms,
             exceeds_retention_bytes: begun.exceeds_retention_bytes,
             other_deletions: &begun.other_deletions_ms,
             scope,
@@ -124,12 +121,6 @@ impl<'a> Report<'a> {
         ));
         if self.replaces {
             lines.push(format!("The present topic {} is deleted. `klamm backup list` then shows it, and it can be restored in turn.", self.topic));
-        }
-        if let Some(time) = self.expired_before {
-            lines.push(format!(
-                "After the restore, retention deletes the records from before {}. A longer retention.ms keeps them.",
-                shown(time)
-            ));
         }
         if self.exceeds_retention_bytes {
             lines.push("After the restore, retention may delete the oldest records. A larger retention.bytes keeps them.".into());

@@ -37,8 +37,6 @@ pub(super) type PartitionId = (TopicId, i32);
 pub struct Jobs {
     pub partition: TopicPartition,
     pub records: Vec<Record>,
-    /// Whether one of them belongs to a transaction.
-    pub has_transactions: bool,
     topic_id: TopicId,
     /// Sorted. Includes offsets without a record.
     acquired: Vec<AcquiredRecords>,
@@ -217,7 +215,7 @@ impl Jobs {
             partition: partition.clone(),
             reason,
         };
-        let (mut records, mut has_transactions) = (Vec::new(), false);
+        let mut records = Vec::new();
         let bytes = part.records.clone().unwrap_or_default();
         for batch in decode(&bytes, DECOMPRESSED_LIMIT) {
             let batch = batch.map_err(|error| damaged(error.to_string()))?;
@@ -229,14 +227,12 @@ impl Jobs {
                     .is_some_and(|it| it.first_offset <= record.offset)
                 {
                     records.push(record);
-                    has_transactions |= batch.header.is_transactional();
                 }
             }
         }
         Ok(Self {
             partition,
             records,
-            has_transactions,
             topic_id,
             acquired,
         })
@@ -297,7 +293,6 @@ mod tests {
                     ..Record::default()
                 })
                 .into(),
-            has_transactions: false,
             topic_id: TopicId::nil(),
             acquired: [(0, 6), (9, 9)].map(range).into(),
         };

@@ -31,8 +31,11 @@ use super::config::GroupConfig;
 use super::consumer;
 use super::consumer::describe::Description;
 use super::consumer::heartbeat::Heartbeat;
-use super::facts::{Census, GroupFacts, Inquiry};
-use super::request::{DeletedTopic, GroupFilter, GroupRequest, GroupResponse, Joining, Outsider};
+use super::facts::{Census, IdleGroup, Inquiry, ReadersInquiry};
+use super::record::start::TopicStart;
+use super::request::{
+    CommitOutcome, DeletedTopic, GroupFilter, GroupRequest, GroupResponse, Joining, Outsider,
+};
 use super::shard::GroupShard;
 use super::shard::commit::{refuse_commit, refuse_transactional_commit};
 use super::shard::describe::describe_error;
@@ -43,7 +46,7 @@ use crate::shard::EndOfTransaction;
 use crate::shards::{Later, Shards, now};
 use klamm_base::cluster_clock::ClusterClock;
 use klamm_base::events::{Actor, Events};
-use klamm_base::ids::{LeaderEpoch, TopicId};
+use klamm_base::ids::{LeaderEpoch, TimestampMs, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::tasks::{Restarter, join_all};
 use klamm_base::{ApiError, ErrorCode};
@@ -251,10 +254,10 @@ impl GroupCoordinator {
         version: i16,
         request: OffsetCommitRequest,
         outsider: Option<Outsider>,
-    ) -> Later<OffsetCommitResponse> {
+    ) -> Later<CommitOutcome<OffsetCommitResponse>> {
         let partition = self.partition_for(&request.group_id);
         let refused = request.clone();
-        let failed = move |error| refuse_commit(&refused, error);
+        let failed = move |error| CommitOutcome::refused(refuse_commit(&refused, error));
         let request = match outsider {
             None => GroupRequest::OffsetCommit { request, version },
             Some(outsider) => GroupRequest::OutsideCommit {
@@ -275,16 +278,17 @@ impl GroupCoordinator {
         request: TxnOffsetCommitRequest,
         topic_ids: HashMap<TopicName, TopicId>,
         guard: Option<VerificationGuard>,
-    ) -> Later<TxnOffsetCommitResponse> {
+    ) -> Later<CommitOutcome<TxnOffsetCommitResponse>> {
         if request.group_id.is_empty() {
-            return now(refuse_transactional_commit(
+            return now(CommitOutcome::refused(refuse_transactional_commit(
                 &request,
                 ErrorCode::InvalidGroupId,
-            ));
+            )));
         }
         let partition = self.partition_for(&request.group_id);
         let refused = request.clone();
-        let failed = move |error| refuse_transactional_commit(&refused, error);
+        let failed =
+            move |error| CommitOutcome::refused(refuse_transactional_commit(&refused, error));
         self.shards.ask(
             partition,
             GroupRequest::TxnOffsetCommit {
@@ -295,6 +299,12 @@ impl GroupCoordinator {
             },
             failed,
         )
+    }
+
+    /// After a failure, the next commit of the group reports the topics again.
+    pub fn store_starts(&self, group: StrBytes, starts: Vec<(StrBytes, TopicStart)>) -> Later<()> {
+        let partition = self.partition_for(&group);
+        (self.shards).ask(partition, GroupRequest::StoreStarts { group, starts }, drop)
     }
 
     /// Writes the end marker of a transaction to a partition of the offsets topic, which commits or
@@ -318,6 +328,7 @@ impl GroupCoordinator {
         version: i16,
         request: OffsetFetchRequestGroup,
         require_stable: bool,
+        metadata: Arc<MetadataImage>,
     ) -> Later<OffsetFetchResponseGroup> {
         let partition = self.partition_for(&request.group_id);
         let refused = request.clone();
@@ -334,6 +345,7 @@ impl GroupCoordinator {
             GroupRequest::OffsetFetch {
                 request,
                 require_stable,
+                metadata,
             },
             failed,
         )
@@ -378,26 +390,68 @@ impl GroupCoordinator {
 
     /// The state of this broker's groups, for metrics and `klamm doctor`.
     pub fn census(&self, inquiry: &Inquiry) -> Later<Census> {
-        /// A shard does not answer while its disk or its followers hang.
-        const TIMEOUT: Duration = Duration::from_secs(2);
-        let mailboxes = match &inquiry.group {
-            Some(group) => Vec::from_iter(self.shards.mailbox(self.partition_for(group))),
-            None => self.shards.mailboxes(),
-        };
-        let answers = join_all(mailboxes.iter().map(|mailbox| {
-            let answer = mailbox.submit(GroupRequest::Facts(inquiry.clone()));
-            tokio::time::timeout(TIMEOUT, answer)
-        }));
+        let mut shards = self.shards.led();
+        if let Some(group) = &inquiry.group {
+            shards.retain(|it| *it == self.partition_for(group));
+        }
+        self.collect_facts(shards, &GroupRequest::Facts(inquiry.clone()))
+    }
+
+    /// The positions of this broker's groups in some partitions.
+    pub fn readers(&self, inquiry: ReadersInquiry) -> Later<Census> {
+        self.collect_facts(self.shards.led(), &GroupRequest::Readers(inquiry))
+    }
+
+    fn collect_facts(&self, shards: Vec<i32>, request: &GroupRequest) -> Later<Census> {
+        let answers = self.ask_briefly::<Census>(shards, request);
         Box::pin(async move {
             let mut census = Census::default();
-            for answer in answers.await {
-                match answer {
-                    Ok(Ok(groups)) => census.groups.extend(Vec::<GroupFacts>::from(groups)),
-                    _ => census.is_incomplete = true,
-                }
+            for (shard, answer) in answers.await {
+                let Some(mut answer) = answer else {
+                    census.is_incomplete = true;
+                    continue;
+                };
+                census.groups.append(&mut answer.groups);
+                census.left_out.groups += answer.left_out.groups;
+                census.left_out.offsets += answer.left_out.offsets;
+                census.shards.push(shard);
             }
             census
         })
+    }
+
+    /// The answer of each shard; `None` for one that is loading, or too slow.
+    fn ask_briefly<T: From<GroupResponse> + Send + 'static>(
+        &self,
+        shards: Vec<i32>,
+        request: &GroupRequest,
+    ) -> Later<Vec<(i32, Option<T>)>> {
+        /// A shard does not answer while its disk or its followers hang.
+        const TIMEOUT: Duration = Duration::from_secs(2);
+        Box::pin(join_all(shards.into_iter().filter_map(|shard| {
+            let answer = self.shards.mailbox(shard)?.submit(request.clone());
+            Some(async move {
+                let answer = tokio::time::timeout(TIMEOUT, answer).await.ok();
+                (shard, answer.and_then(Result::ok).map(T::from))
+            })
+        })))
+    }
+
+    /// Waits until the groups may need more than their share of the memory.
+    pub async fn has_grown(&self) {
+        self.shards.growth.review_is_due().await;
+    }
+
+    /// Deletes the groups that have been idle longest, until the others without members fit into their share of the
+    /// memory. Returns their number, and the last time at which one of them was in use.
+    pub async fn expire_idle_groups(&self) -> Option<(usize, TimestampMs)> {
+        let answers =
+            self.ask_briefly::<Vec<IdleGroup>>(self.shards.led(), &GroupRequest::IdleGroups);
+        let answers = answers.await.into_iter();
+        let idle = answers.filter_map(|(_, groups)| groups).flatten().collect();
+        let time = IdleGroup::last_to_expire(idle, self.shards.growth.limit)?;
+        let counts = self.ask_briefly::<usize>(self.shards.led(), &GroupRequest::ExpireIdle(time));
+        Some((counts.await.iter().filter_map(|it| it.1).sum(), time))
     }
 
     /// Lists the groups that this broker coordinates. Fails while some of them are loading.

@@ -1,28 +1,62 @@
 //! What a coordinator knows about its groups without asking other nodes. Pure.
 
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
 
 use klamm_base::findings::{ClientName, Finding};
-use klamm_base::ids::{Offset, TopicId};
+use klamm_base::ids::{Offset, TimestampMs, TopicId};
 use klamm_base::metadata::MetadataImage;
-use klamm_base::metrics::groups::GroupState;
+use klamm_base::metrics::groups::{GroupState, IdleCounts};
 use klamm_protocol::share_state::{QueueSummary, Unaccepted};
 
 #[derive(Clone, Debug)]
 pub struct Inquiry {
-    /// `None` asks for all.
+    /// `None` asks for all that are in use, and for the latest ones of the others.
     pub group: Option<StrBytes>,
     pub metadata: Arc<MetadataImage>,
     pub wants_findings: bool,
 }
 
-#[derive(Default)]
+/// Asks for the groups that read some partitions. Their facts have only these, and a topic
+/// [is wanted](TopicPositions::is_wanted) if its retention must wait for the group.
+#[derive(Clone, Debug)]
+pub struct ReadersInquiry {
+    pub partitions: Arc<BTreeMap<TopicId, BTreeSet<i32>>>,
+    pub metadata: Arc<MetadataImage>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Census {
     pub groups: Vec<GroupFacts>,
+    pub left_out: IdleCounts,
+    /// The partitions of the offsets topic whose shards have answered.
+    pub shards: Vec<i32>,
     /// Some shards are loading, or have not answered.
     pub is_incomplete: bool,
+}
+
+/// A group that can expire for lack of memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IdleGroup {
+    pub since: TimestampMs,
+    pub bytes: usize,
+}
+
+impl IdleGroup {
+    /// The groups that are idle since this time or longer do not fit into `limit`. The latest group stays, whatever
+    /// its size: its consumers may only be restarting.
+    pub fn last_to_expire(mut groups: Vec<Self>, limit: usize) -> Option<TimestampMs> {
+        groups.sort_unstable_by_key(|it| Reverse(it.since));
+        let (latest, mut bytes) = (groups.first()?.since, 0);
+        let first_over = groups.iter().find(|it| {
+            bytes += it.bytes;
+            bytes > limit && it.since < latest
+        });
+        first_over.map(|it| it.since)
+    }
 }
 
 /// How a group reads, which decides what is normal for it.

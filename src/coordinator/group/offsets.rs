@@ -13,6 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::record::offset::{OffsetCommitKey, OffsetCommitValue};
+use super::record::start::{StartRecord, TopicStart};
 use crate::shard::{Position, TransactionResult};
 use klamm_base::ids::{Offset, ProducerId};
 
@@ -57,13 +58,14 @@ impl<T> ByPartition<T> {
         })
     }
 
-    fn put(&mut self, key: OffsetCommitKey, it: T) {
+    /// Returns the value that it has replaced.
+    fn put(&mut self, key: OffsetCommitKey, it: T) -> Option<T> {
         self.groups
             .entry(key.group)
             .or_default()
             .entry(key.topic)
             .or_default()
-            .insert(key.partition, it);
+            .insert(key.partition, it)
     }
 
     fn get_mut(&mut self, key: &OffsetCommitKey) -> Option<&mut T> {
@@ -105,9 +107,15 @@ impl<T> ByPartition<T> {
     }
 }
 
+/// Estimates of the memory of an offset without its metadata, and of the smallest map of them.
+const OFFSET_BYTES: usize = 190;
+const MAP_BYTES: usize = 1100;
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Offsets {
     committed: ByPartition<Committed>,
+    /// By group, and sorted by topic. Most groups have one.
+    starts: BTreeMap<StrBytes, Vec<(StrBytes, TopicStart)>>,
     /// By the id of the producer with the open transaction (KIP-98).
     pending: BTreeMap<ProducerId, ByPartition<Committed>>,
     open: ByPartition<BTreeSet<ProducerId>>,
@@ -116,6 +124,53 @@ pub struct Offsets {
 impl Offsets {
     pub fn committed(&self) -> &ByPartition<Committed> {
         &self.committed
+    }
+
+    /// The topics in which a group has committed since its cluster stores their starts.
+    pub fn starts(&self, group: &StrBytes) -> &[(StrBytes, TopicStart)] {
+        self.starts.get(group).map_or(&[], Vec::as_slice)
+    }
+
+    /// `None` if the start is that of another topic with this name.
+    pub fn start(&self, group: &StrBytes, topic: &StrBytes, id: Uuid) -> Option<&TopicStart> {
+        let starts = self.starts(group);
+        let at = starts.binary_search_by(|(name, _)| name.cmp(topic)).ok()?;
+        Some(&starts[at].1).filter(|start| same_topic(start.topic_id, id))
+    }
+
+    /// About the memory of the committed offsets of a group.
+    pub fn bytes_of(&self, group: &StrBytes) -> usize {
+        let topics = self.committed.group(group).into_iter().flatten();
+        let offsets = topics.map(|(topic, partitions)| {
+            let metadata: usize = partitions.values().map(|it| it.value.metadata.len()).sum();
+            topic.len() + metadata + MAP_BYTES.max(partitions.len() * OFFSET_BYTES)
+        });
+        let starts = self.starts(group).iter().map(|(_, it)| start_bytes(it));
+        offsets.chain(starts).sum()
+    }
+
+    /// Returns about the bytes that the record adds.
+    pub fn replay_start(&mut self, record: StartRecord) -> usize {
+        let StartRecord {
+            group,
+            topic,
+            value,
+        } = record;
+        let added = value.as_ref().map_or(0, start_bytes);
+        let starts = self.starts.entry(group.clone()).or_default();
+        match (starts.binary_search_by(|(name, _)| name.cmp(&topic)), value) {
+            (Ok(at), Some(start)) => starts[at].1 = start,
+            (Ok(at), None) => drop(starts.remove(at)),
+            (Err(at), Some(start)) => {
+                starts.reserve_exact(1);
+                starts.insert(at, (topic, start));
+            }
+            (Err(_), None) => {}
+        }
+        if starts.is_empty() {
+            self.starts.remove(&group);
+        }
+        added
     }
 
     /// Whether an open transaction has an offset for this partition.
@@ -142,30 +197,38 @@ impl Offsets {
         self.pending.values().flat_map(ByPartition::iter)
     }
 
+    /// Returns about the bytes that the record adds.
     pub fn replay(
         &mut self,
         position: Position,
         key: OffsetCommitKey,
         value: Option<OffsetCommitValue>,
-    ) {
+    ) -> usize {
         let Some(value) = value else {
-            return self.remove(&key);
+            self.remove(&key);
+            return 0;
         };
+        let bytes = |value: &OffsetCommitValue| OFFSET_BYTES + value.metadata.len();
+        let added = bytes(&value);
         let committed = Committed {
             value,
             record_offset: position.offset,
         };
         let Some(producer) = position.transaction else {
-            return self.committed.put(key, committed);
+            let old = self.committed.put(key, committed);
+            return added.saturating_sub(old.map_or(0, |old| bytes(&old.value)));
         };
+        let old = self.committed.get(&key.group, &key.topic, key.partition);
+        let added = added.saturating_sub(old.map_or(0, |old| bytes(&old.value)));
         match self.open.get_mut(&key) {
             Some(producers) => drop(producers.insert(producer)),
-            None => self.open.put(key.clone(), BTreeSet::from([producer])),
+            None => drop(self.open.put(key.clone(), BTreeSet::from([producer]))),
         }
         self.pending
             .entry(producer)
             .or_default()
             .put(key, committed);
+        added
     }
 
     /// A tombstone also deletes offsets in open transactions.
@@ -203,6 +266,10 @@ impl Offsets {
             }
         }
     }
+}
+
+fn start_bytes(start: &TopicStart) -> usize {
+    OFFSET_BYTES + size_of_val(&*start.offsets)
 }
 
 /// If both ids are known and differ, the topic was deleted and created again.
@@ -254,6 +321,7 @@ mod tests {
 
     fn plain(offset: Offset) -> Position {
         Position {
+            timestamp: 0,
             offset,
             transaction: None,
         }
@@ -261,6 +329,7 @@ mod tests {
 
     fn part_of(producer: ProducerId, offset: Offset) -> Position {
         Position {
+            timestamp: 0,
             offset,
             transaction: Some(producer),
         }

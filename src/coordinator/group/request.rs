@@ -23,7 +23,8 @@ use super::client::Client;
 use super::config::GroupConfig;
 use super::consumer::describe::Description;
 use super::consumer::heartbeat::Heartbeat;
-use super::facts::{GroupFacts, Inquiry};
+use super::facts::{Census, IdleGroup, Inquiry, ReadersInquiry};
+use super::record::start::TopicStart;
 use super::share::group::ShareGroup;
 use super::share::heartbeat::{ShareBeat, ShareHeartbeat};
 use super::share::state_change::{OffsetChange, StateChange};
@@ -32,7 +33,7 @@ use super::streams::heartbeat::{StreamsBeat, StreamsHeartbeat};
 use crate::shard::{EndOfTransaction, responses};
 use klamm_base::ApiError;
 use klamm_base::events::Actor;
-use klamm_base::ids::TopicId;
+use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_storage::producer_state::VerificationGuard;
 
@@ -107,6 +108,21 @@ pub enum Sender {
     Restore,
 }
 
+/// The outcome of either kind of offset commit.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CommitOutcome<R> {
+    pub response: R,
+    /// The topics in which the group has no [start](TopicStart) yet.
+    pub first_in: Vec<TopicId>,
+}
+
+impl<R> CommitOutcome<R> {
+    pub fn refused(response: R) -> Self {
+        let first_in = Vec::new();
+        Self { response, first_in }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub enum GroupRequest {
     Join(Box<Joining>),
@@ -150,6 +166,12 @@ pub enum GroupRequest {
     OffsetFetch {
         request: OffsetFetchRequestGroup,
         require_stable: bool,
+        metadata: Arc<MetadataImage>,
+    },
+    /// Follows a commit that is the group's [first](CommitOutcome::first_in) in these topics.
+    StoreStarts {
+        group: StrBytes,
+        starts: Vec<(StrBytes, TopicStart)>,
     },
     OffsetDelete(OffsetDeleteRequest, Actor),
     Describe {
@@ -159,6 +181,10 @@ pub enum GroupRequest {
     List(Arc<GroupFilter>),
     Delete(Vec<StrBytes>, Actor),
     Facts(Inquiry),
+    Readers(ReadersInquiry),
+    IdleGroups,
+    /// Deletes the groups that have been idle since this time or longer.
+    ExpireIdle(TimestampMs),
     /// The end marker of a transaction for this partition (WriteTxnMarkers).
     EndTransaction(EndOfTransaction),
     TopicsDeleted(Arc<[DeletedTopic]>),
@@ -173,8 +199,8 @@ responses! {
         Sync(SyncGroupResponse),
         Heartbeat(HeartbeatResponse),
         Leave(LeaveGroupResponse),
-        OffsetCommit(OffsetCommitResponse),
-        TxnOffsetCommit(TxnOffsetCommitResponse),
+        OffsetCommit(CommitOutcome<OffsetCommitResponse>),
+        TxnOffsetCommit(CommitOutcome<TxnOffsetCommitResponse>),
         OffsetFetch(OffsetFetchResponseGroup),
         OffsetDelete(OffsetDeleteResponse),
         ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
@@ -182,7 +208,9 @@ responses! {
         Describe(Vec<DescribedGroup>),
         List(Vec<ListedGroup>),
         Delete(Vec<DeletableGroupResult>),
-        Facts(Vec<GroupFacts>),
+        Facts(Census),
+        IdleGroups(Vec<IdleGroup>),
+        Count(usize),
         ShareHeartbeat(Result<ShareBeat, ApiError>),
         StreamsHeartbeat(Result<StreamsBeat, ApiError>),
         ShareGroup(Result<ShareGroup, ApiError>),

@@ -143,8 +143,10 @@ impl<S: Shard, L: CoordinatorLog> Runtime<S, L> {
             self.stop.clone(),
             self.place.clock.mono(),
         );
-        let loading =
-            blocking(move || loader::load(&*log, &mut shard, &stop).map(|loaded| (shard, loaded)));
+        let growth = self.place.growth.clone();
+        let loading = blocking(move || {
+            loader::load(&*log, &mut shard, &stop, &growth).map(|loaded| (shard, loaded))
+        });
         tokio::pin!(loading);
         let loaded = loop {
             tokio::select! {

@@ -143,6 +143,7 @@ impl Running {
     fn with_timeout(log: Arc<MemoryLog>, write_timeout: Duration) -> Self {
         let stop = CancellationToken::new();
         let place = Place {
+            growth: Default::default(),
             log: log.clone(),
             leader_epoch: 1,
             clock: ClusterClock::new(Clock::system()),

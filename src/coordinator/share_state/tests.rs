@@ -28,6 +28,7 @@ impl World {
             next_offset: 0,
         };
         let position = Position {
+            timestamp: 0,
             offset: 0,
             transaction: None,
         };

@@ -28,6 +28,7 @@ impl Fetcher {
                 high_watermark,
                 log_start,
                 purged_to,
+                arrival,
                 is_exempt,
             } => {
                 followed.high_watermark = high_watermark;
@@ -37,6 +38,7 @@ impl Fetcher {
                     high_watermark,
                     log_start,
                     purged_to,
+                    arrival,
                 }))
             }
             Content::Diverging { epoch, end_offset } => {

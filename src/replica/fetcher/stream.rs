@@ -116,6 +116,7 @@ impl Fetcher {
             is_durable: key.is_durable,
             window: options.max_bytes,
             fetcher: key.number,
+            reads_arrival: true,
             heartbeat_ms: i32::try_from(options.max_wait.as_millis()).unwrap_or(i32::MAX),
         }
     }

@@ -64,6 +64,8 @@ pub struct FetchedRecords {
     pub log_start: Offset,
     /// The leader's [`Log::purged_to`], if that and its high watermark are above the requested offset.
     pub purged_to: Option<Offset>,
+    /// When the records arrived at the leader, if they may be old.
+    pub arrival: Option<TimestampMs>,
 }
 
 /// Why an answer was not applied.
@@ -189,7 +191,7 @@ impl Partition {
         log.set_catching_up(is_catching_up);
         let appended = match fetched.records.is_empty() {
             true => Ok(()),
-            false => self.append_fetched(log, &fetched.records, leader_epoch, is_moving, now),
+            false => self.append_fetched(log, fetched, leader_epoch, is_moving, now),
         };
         // Also after a failed append: deleting records is what frees a full disk.
         let end = log.log_end_offset();
@@ -216,11 +218,12 @@ impl Partition {
     fn append_fetched(
         &self,
         log: &mut Log,
-        records: &Bytes,
+        fetched: &FetchedRecords,
         leader_epoch: LeaderEpoch,
         is_moving: bool,
         now: TimestampMs,
     ) -> Result<(), FollowError> {
+        let (records, arrival) = (&fetched.records, fetched.arrival.unwrap_or(now));
         let check_room = if is_moving || log.config().active_mirror().is_some() {
             Log::check_room_in_background
         } else {
@@ -232,12 +235,12 @@ impl Partition {
             let markers = log.part_for_reserve(records);
             if markers.len() < records.len() {
                 if !markers.is_empty() {
-                    append(log, &markers, leader_epoch, now)?;
+                    append(log, &markers, leader_epoch, arrival, now)?;
                 }
                 return Err(no_room.into());
             }
         }
-        append(log, records, leader_epoch, now)
+        append(log, records, leader_epoch, arrival, now)
     }
 
     /// Removes the records that the leader does not have. `diverging` is the end of the leader's
@@ -433,9 +436,10 @@ fn append(
     log: &mut Log,
     records: &Bytes,
     leader_epoch: LeaderEpoch,
+    arrival: TimestampMs,
     now: TimestampMs,
 ) -> Result<(), FollowError> {
-    let appended = match log.append_as_follower(records, leader_epoch, now) {
+    let appended = match log.append_backlog(records, leader_epoch, arrival, now) {
         // The leader's log starts in the middle of a batch, and so does this empty one. The batch
         // keeps its offsets, so this log must start before it.
         Err(AppendError::UnexpectedOffset {
@@ -447,7 +451,7 @@ fn append(
             && last_offset >= log_end_offset =>
         {
             log.truncate_fully_and_start_at(first_offset, now)?;
-            log.append_as_follower(records, leader_epoch, now)?
+            log.append_backlog(records, leader_epoch, arrival, now)?
         }
         appended => appended?,
     };

@@ -165,6 +165,7 @@ mod tests {
 
     fn answer(to: &Replicas, at: Offset, records: bytes::Bytes, committed: Offset, start: Offset) {
         let fetched = FetchedRecords {
+            arrival: None,
             records,
             high_watermark: committed,
             log_start: start,

@@ -306,6 +306,7 @@ fn copy_record(partition: &Partition, high_watermark: Offset) -> bool {
     bytes[..8].copy_from_slice(&offset.to_be_bytes());
     bytes[12..16].fill(0);
     let fetched = FetchedRecords {
+        arrival: None,
         records: bytes.into(),
         high_watermark,
         log_start: 0,

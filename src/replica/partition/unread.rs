@@ -1,6 +1,7 @@
 //! What the coordinator of a group needs to know about a partition: its ends, and the first unread record.
 //! Nothing here reads the bucket.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use super::Partition;
@@ -31,7 +32,7 @@ impl Partition {
     }
 
     /// Without the next records. `None` unless this replica leads.
-    pub fn log_facts(&self) -> Option<LogFacts> {
+    pub fn log_facts(&self, now: TimestampMs) -> Option<LogFacts> {
         let state = self.try_lock()?;
         let log = state.log.as_ref()?;
         let config = log.config();
@@ -47,6 +48,9 @@ impl Partition {
             }
             None => log.size() as i64,
         };
+        // Whatever their timestamps are, such records are far from their expiry.
+        let is_fresh = log.partition_start() == log.log_start_offset()
+            && now - log.arrival_before(0) < config.retention_ms / 2;
         Some(LogFacts {
             partition: self.name.partition,
             start_offset: log.partition_start(),
@@ -54,7 +58,11 @@ impl Partition {
             last_stable_offset: log.last_stable_offset(),
             open_producer_id: open.unwrap_or(-1),
             open_timestamp: writer.map_or(0, |it| it.last_timestamp),
-            retention_ms: limit(config.retention_ms),
+            retention_ms: if config.keeps_unread() || is_fresh {
+                -1
+            } else {
+                limit(config.retention_ms)
+            },
             retention_bytes: limit(config.retention_bytes),
             bytes,
             local_start_offset: log.log_start_offset(),
@@ -83,6 +91,16 @@ impl Partition {
             log.uploaded_times.push(find(log.local_start_offset));
         }
         log.next_records = all;
+    }
+
+    /// The offset of the first record from `offset` on that is neither a marker nor aborted, or an earlier one if
+    /// that is far ahead or cannot be read. Blocks on the disk.
+    pub fn first_record_from(&self, offset: Offset) -> Offset {
+        const READS_MAX: usize = 16;
+        let end = self.with_log(|log| log.last_stable_offset());
+        let reads = Cell::new(0);
+        let has_time = || reads.replace(reads.get() + 1) < READS_MAX;
+        self.next_record(offset, end.unwrap_or(0), &has_time).offset
     }
 
     /// A failed read leaves the timestamp unknown. The fetches of consumers report it.
@@ -188,8 +206,6 @@ fn uploaded_times(log: &Log) -> Vec<NextRecord> {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
-
     use super::*;
 
     #[test]

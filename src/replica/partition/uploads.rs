@@ -19,7 +19,7 @@ use klamm_base::ids::{LeaderEpoch, Offset, TimestampMs};
 use klamm_base::metadata::PartitionRegistration;
 use klamm_base::metadata::uploads::Uploads;
 use klamm_storage::transaction_index::AbortedTxn;
-use klamm_storage::{Cut, Log, ReadError, ReadPlan};
+use klamm_storage::{Clearance, Cut, Log, ReadError, ReadPlan};
 
 /// A partition at its leader, for the decision what to upload.
 #[derive(Clone, Debug, Default)]
@@ -44,7 +44,7 @@ pub struct UploadState {
     pub waiting_bytes: u64,
     /// The bytes of the whole segments after the uploaded records. Never too high, unlike `waiting_bytes`.
     pub waiting_segment_bytes: u64,
-    /// When the oldest segment was last written.
+    /// When the records of the oldest segment arrived.
     pub oldest_write_ms: TimestampMs,
     /// The log does not have the records that end the uploads.
     pub differs: bool,
@@ -54,6 +54,8 @@ pub struct UploadState {
     /// All replicas are known to have all readable records on their disks.
     pub is_on_all_disks: bool,
     pub applies_retention: bool,
+    /// See [`Log::clearance`]. `None` if the retention waits for no group.
+    pub clearance: Option<Clearance>,
     /// See [`Log::is_damaged`].
     pub is_damaged: bool,
     /// The uploads have yet to reach it.
@@ -218,6 +220,7 @@ impl Partition {
             has_released: log.has_released(),
             is_on_all_disks: is_on_all_disks(log, leadership),
             applies_retention: log.applies_retention(),
+            clearance: (log.config().keeps_unread()).then(|| log.clearance(TimestampMs::MAX)),
             is_damaged: log.is_damaged(),
             cut: log.cut().cloned(),
         })

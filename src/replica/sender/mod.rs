@@ -120,6 +120,7 @@ pub struct Sender {
     follower: BrokerId,
     window: u64,
     heartbeat: Duration,
+    sends_arrival: bool,
     is_replaced: bool,
     subscription: Arc<Subscription>,
     /// Boxed, because half of a table can be empty.
@@ -168,6 +169,7 @@ impl Sender {
             follower,
             window: open.window.max(1) as u64,
             heartbeat: millis(open.heartbeat_ms).max(OFFSETS_WAIT),
+            sends_arrival: open.reads_arrival,
             is_replaced: false,
             subscription,
             slots: HashMap::default(),

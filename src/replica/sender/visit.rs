@@ -235,7 +235,12 @@ impl Sender {
         if read.len > 0 && (slot.lane() != JOINING || slot.sent_to >= log_end) {
             self.delays[slot.lane()].sent(number, slot.sent_bytes);
         }
-        if read.len > 0 && slot.sent_to < log_end {
+        // A follower in the ISR gets the records as they arrive, and uses its own clock.
+        let is_backlog = read.len > 0 && slot.position.is_joining && self.sends_arrival;
+        let sent_to = slot.sent_to;
+        let arrival =
+            is_backlog.then(|| read.partition.with_log(|log| log.arrival_before(sent_to)));
+        if read.len > 0 && sent_to < log_end {
             self.add_due(number);
         }
         Content::Records {
@@ -243,6 +248,7 @@ impl Sender {
             high_watermark: read.high_watermark,
             log_start: read.log_start_offset,
             purged_to: read.purged_to,
+            arrival: arrival.flatten(),
             is_exempt: read.is_exempt,
         }
     }

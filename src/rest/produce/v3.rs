@@ -16,8 +16,10 @@ use super::schemas::{Found, Source, Strategy, Wanted};
 use super::writer::Producer;
 use crate::spelling::{self, number};
 use klamm_base::ids::{Offset, TimestampMs};
+use klamm_base::metrics::http;
 use klamm_schema::framing::Part;
 use klamm_schema::{Format, Spelling};
+use klamm_web::refusals::{self, Subject};
 use klamm_web::{Caller, Error, Request};
 
 /// Records are written as soon as they have this many bytes.
@@ -212,6 +214,17 @@ impl Target {
     ) {
         let mut outcomes = outcomes.iter();
         for shapes in converted {
+            // The broker reports the records that it rejects itself.
+            if let Err(error) = shapes {
+                let subject = Subject {
+                    part: http::Part::Rest,
+                    method: "POST",
+                    path: "/v3/clusters/{cluster_id}/topics/{topic_name}/records",
+                    name: Some(&self.topic),
+                    is_producing: true,
+                };
+                refusals::report(&self.caller.session, &subject, error);
+            }
             report(shapes.as_ref().and_then(|[key, value]| {
                 let outcome = outcomes.next().expect("each record has an outcome");
                 let written = outcome.as_ref().map_err(|error| &**error)?;

@@ -58,7 +58,8 @@ pub(crate) fn rewrite<T, E: From<CleanError>>(
     let mut is_needed = false;
     let result = fill(&mut output).and_then(|filled| {
         output.flush()?;
-        let finished = new.finish_cleaned(old[old.len() - 1].modified());
+        let arrival = old.iter().map(|it| it.modified()).max();
+        let finished = new.finish_cleaned(arrival.expect("it replaces a segment"));
         finished.map_err(|error| write_error(error, view))?;
         let replaced = with_log(owner, |log| {
             if view.is_outdated() || !permit(log, filled)? {

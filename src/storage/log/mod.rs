@@ -57,7 +57,7 @@ pub use list_offsets::{TimestampAndOffset, TimestampSearch, first_in_batch};
 pub(super) use moving::MoveView;
 pub use producer_limit::ProducerLimit;
 pub use read::{FetchDataInfo, ReadPlan};
-pub use retention::is_too_large;
+pub use retention::{Clearance, ExpiredSegment, is_too_large};
 pub use uploaded::Cut;
 
 /// Broker settings shared by all logs.
@@ -105,6 +105,7 @@ pub struct Log {
     has_backlog: bool,
     rewrites: compaction::Rewrites,
     uploaded: uploaded::Uploaded,
+    clearance: Clearance,
 }
 
 /// The parts of a log after recovery.
@@ -176,6 +177,7 @@ impl Log {
             has_backlog: false,
             rewrites: Default::default(),
             uploaded: Default::default(),
+            clearance: Clearance::default(),
             config: config.clone(),
         };
         log.set_config(config);

@@ -64,7 +64,18 @@ impl Log {
         leader_epoch: LeaderEpoch,
         now: TimestampMs,
     ) -> Result<Option<LogAppendInfo>, AppendError> {
-        self.append_copied(fetched, Epoch::KeptUpTo(leader_epoch), now)
+        self.append_backlog(fetched, leader_epoch, now, now)
+    }
+
+    /// Like [`Self::append_as_follower`], for batches that arrived at the leader at `arrival` or before.
+    pub fn append_backlog(
+        &mut self,
+        fetched: &Bytes,
+        leader_epoch: LeaderEpoch,
+        arrival: TimestampMs,
+        now: TimestampMs,
+    ) -> Result<Option<LogAppendInfo>, AppendError> {
+        self.append_copied(fetched, Epoch::KeptUpTo(leader_epoch), arrival, now)
     }
 
     /// The same for batches from another cluster. They get this `leader_epoch`, because elections and
@@ -80,13 +91,14 @@ impl Log {
         } else {
             Epoch::Replaced(leader_epoch)
         };
-        self.append_copied(fetched, epoch, now).map(drop)
+        self.append_copied(fetched, epoch, now, now).map(drop)
     }
 
     fn append_copied(
         &mut self,
         fetched: &Bytes,
         epoch: Epoch,
+        arrival: TimestampMs,
         now: TimestampMs,
     ) -> Result<Option<LogAppendInfo>, AppendError> {
         self.check_open()?;
@@ -133,7 +145,7 @@ impl Log {
         self.epochs.truncate_from_end(self.log_end_offset());
         let (mut rest, mut bytes) = (all.as_slice(), &fetched[..]);
         while !rest.is_empty() {
-            let (count, size) = self.append_run(rest, bytes, epoch, now)?;
+            let (count, size) = self.append_run(rest, bytes, epoch, arrival, now)?;
             (rest, bytes) = (&rest[count..], &bytes[size..]);
         }
         Ok(Some(appended))
@@ -146,6 +158,7 @@ impl Log {
         all: &[Batch<'_>],
         bytes: &[u8],
         epoch: Epoch,
+        arrival: TimestampMs,
         now: TimestampMs,
     ) -> Result<(usize, usize), AppendError> {
         let mut updates = ProducerUpdates::new(AppendOrigin::Replication);
@@ -189,9 +202,12 @@ impl Log {
         let mut position = self.write(&written)?;
         for batch in run {
             self.active()
-                .index_batch(&batch.header, position, &self.config, now);
+                .index_batch(&batch.header, position, &self.config, arrival);
             self.note_epoch(&batch.header);
             position += batch.bytes().len() as u64;
+        }
+        if arrival != now {
+            self.active().store_arrival();
         }
         let end = run
             .last()

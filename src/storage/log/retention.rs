@@ -3,12 +3,15 @@
 //!
 //! Invariants:
 //! - the log start offset never passes the high watermark;
+//! - a segment expires only when its timestamps and its arrival are older than the retention;
+//! - a retention that nobody has set deletes by age only what a [`Clearance`] allows;
 //! - a follower deletes only what its leader has deleted, and a mirror what its source has deleted, unless
 //!   the records stay readable in the bucket;
 //! - segments are deleted from the start of the log only;
 //! - an empty segment replaces the last one when it is deleted; an empty last segment is never
 //!   deleted.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Log;
@@ -17,6 +20,30 @@ use crate::directory::is_failed_read;
 use crate::error::LogError;
 use crate::segment::Segment;
 use klamm_base::ids::{Offset, TimestampMs};
+
+/// Allows retention to delete the records below an offset that had expired at a time. The time keeps an old
+/// clearance from covering records that expire after the groups were asked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Clearance {
+    pub time: TimestampMs,
+    pub below: Offset,
+}
+
+impl Clearance {
+    /// Allows everything that has expired at this time.
+    pub fn all(time: TimestampMs) -> Self {
+        let below = Offset::MAX;
+        Self { time, below }
+    }
+}
+
+/// A segment that is older than the retention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExpiredSegment {
+    pub end: Offset,
+    pub bytes: u64,
+    pub arrival: TimestampMs,
+}
 
 impl Log {
     /// Deletes the oldest segment if its base offset is below `before` and retention does not keep
@@ -46,7 +73,8 @@ impl Log {
         let is_below_start = end <= self.log_start_offset();
         let is_expired = || {
             let decides = self.applies_retention() && !self.deletes_in_metadata();
-            Ok::<_, LogError>(decides && self.has_expired(&oldest, self.size(), now)?)
+            let clearance = self.clearance(now);
+            Ok::<_, LogError>(decides && self.has_expired(&oldest, end, self.size(), clearance)?)
         };
         if !(is_below_start || is_expired()? || self.may_leave_disk(&oldest, end, now)?) {
             return Ok(false);
@@ -108,21 +136,86 @@ impl Log {
         {
             return Ok(None);
         }
-        Ok(Some(self.retained_from(now)?).filter(|expired| *expired > start))
+        let expired = self.first_retained(self.clearance(now))?;
+        Ok(Some(expired).filter(|expired| *expired > start))
     }
 
-    /// The first offset that the retention of the topic would keep, even if this log does not apply it.
+    /// What retention may delete for its age.
+    pub fn clearance(&self, now: TimestampMs) -> Clearance {
+        if !self.config.keeps_unread() {
+            return Clearance::all(now);
+        }
+        let time = self.clearance.time.min(now);
+        Clearance {
+            time,
+            ..self.clearance
+        }
+    }
+
+    pub fn set_clearance(&mut self, clearance: Clearance) {
+        self.clearance = clearance;
+    }
+
+    /// The expired segments that wait for a [`Clearance`], oldest first. A first one without bytes stands for
+    /// records that are only in the bucket.
+    pub fn awaiting_clearance(&self, now: TimestampMs) -> Result<Vec<ExpiredSegment>, LogError> {
+        let (start, mut expired) = (self.log_start_offset(), Vec::new());
+        if !self.config.keeps_unread() || !self.applies_retention() {
+            return Ok(expired);
+        }
+        if let Some(oldest) = self.served_manifest().map(|it| it.oldest)
+            && self.partition_start() < start
+            && now.saturating_sub(oldest.retained_since) > self.config.retention_ms
+        {
+            expired.push(ExpiredSegment {
+                end: oldest.end.min(start),
+                bytes: 0,
+                arrival: oldest.retained_since,
+            });
+        }
+        for (segment, end) in self.with_ends().filter(|(_, end)| *end > start) {
+            if end > self.high_watermark() || !self.is_too_old(segment, now)? {
+                break;
+            }
+            let (bytes, arrival) = (segment.size(), segment.modified());
+            expired.push(ExpiredSegment {
+                end,
+                bytes,
+                arrival,
+            });
+        }
+        Ok(expired)
+    }
+
+    /// No record below this offset arrived later.
+    pub fn arrival_before(&self, offset: Offset) -> TimestampMs {
+        let last = (offset - 1).max(self.segments[0].base_offset());
+        self.segments[self.floor_segment(last)].modified()
+    }
+
+    /// Each segment with the offset after it.
+    fn with_ends(&self) -> impl Iterator<Item = (&Arc<Segment>, Offset)> {
+        let later = self.segments.iter().skip(1).map(|next| next.base_offset());
+        self.segments
+            .iter()
+            .zip(later.chain([self.log_end_offset()]))
+    }
+
+    /// The first offset that the retention of the topic would keep without readers, even if this log does not
+    /// apply it.
     pub fn retained_from(&self, now: TimestampMs) -> Result<Offset, LogError> {
+        self.first_retained(Clearance::all(now))
+    }
+
+    fn first_retained(&self, clearance: Clearance) -> Result<Offset, LogError> {
         let start = self.log_start_offset();
         if !self.config.cleanup_delete {
             return Ok(start);
         }
-        let later = self.segments.iter().skip(1).map(|next| next.base_offset());
-        let ends = later.chain([self.log_end_offset()]);
         let (mut size, mut expired) = (self.size(), start);
-        for (segment, end) in self.segments.iter().zip(ends) {
+        for (segment, end) in self.with_ends() {
             if end > self.high_watermark()
-                || (end > start && !self.has_expired(segment, size, now)?)
+                || (end > start && !self.has_expired(segment, end, size, clearance)?)
             {
                 break;
             }
@@ -139,16 +232,24 @@ impl Log {
             && !self.has_changed_since_cut()
     }
 
-    /// `size` is that of the log from this segment on.
+    /// The segment ends at `end`. `size` is that of the log from this segment on.
     fn has_expired(
         &self,
         segment: &Segment,
+        end: Offset,
         size: u64,
-        now: TimestampMs,
+        clearance: Clearance,
     ) -> Result<bool, LogError> {
-        let (bytes, ms) = (self.config.retention_bytes, self.config.retention_ms);
-        Ok(is_too_large(size, segment.size(), bytes)
-            || (ms >= 0 && now.saturating_sub(self.newest_time(segment)?) > ms))
+        Ok(
+            is_too_large(size, segment.size(), self.config.retention_bytes)
+                || (end <= clearance.below && self.is_too_old(segment, clearance.time)?),
+        )
+    }
+
+    fn is_too_old(&self, segment: &Segment, now: TimestampMs) -> Result<bool, LogError> {
+        let ms = self.config.retention_ms;
+        let is_old = |time: TimestampMs| ms >= 0 && now.saturating_sub(time) > ms;
+        Ok(is_old(segment.modified()) && is_old(self.newest_time(segment)?))
     }
 
     /// Whether the first segment, which ends at `end`, is needed only in the bucket.

@@ -334,6 +334,20 @@ impl LogManager {
             .sum()
     }
 
+    /// The bytes that the disk of a directory lacks to have `percent` free. Deleted files do not wait for
+    /// `file.delete.delay.ms` then. 0 if the file system does not report its free space.
+    pub fn missing_space(&self, directory: &LogDirectory, percent: u64) -> u64 {
+        let disk = &**directory.disk();
+        let missing = || (directory.room).missing(percent, disk, directory.path());
+        if missing() == 0 {
+            return 0;
+        }
+        if let Err(error) = directory.deletions.run(disk, TimestampMs::MAX) {
+            drop(directory.judge(error));
+        }
+        missing()
+    }
+
     /// Removes the records that were set aside if they have expired or take too much space. Without a
     /// trusted time, none has expired.
     pub fn expire_set_aside(&self, now: Option<TimestampMs>) {

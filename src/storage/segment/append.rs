@@ -64,16 +64,29 @@ impl Segment {
         header: &BatchHeader,
         position: u64,
         config: &TopicConfig,
-        now: TimestampMs,
+        arrival: TimestampMs,
     ) {
         let mut index = self.index.lock();
-        index.modified = now;
+        // A clock that was set back must not make the earlier records older.
+        if position == 0 || arrival > index.modified {
+            index.modified = arrival;
+        }
         index.add(
             header,
             position,
             config.index_interval_bytes.max(0) as u64,
             self.base_offset,
         );
+    }
+
+    /// Gives the file the [arrival time](Self::modified) of its records again, after a write has changed its
+    /// modification time. No append may run at the same time. After a failure, the file keeps the later time.
+    pub(crate) fn store_arrival(&self) {
+        if let Ok(file) = self.log_file()
+            && let Err(error) = file.set_modified(self.modified())
+        {
+            tracing::debug!(segment = %self.path().display(), %error, "cannot set the modification time");
+        }
     }
 
     /// Makes everything up to `end` readable. The caller has written and indexed it.
@@ -361,6 +374,7 @@ impl Segment {
             file.set_len(self.size())
                 .map_err(FileError::io("trim", &self.path()))?;
             self.reserved.store(0, Ordering::Relaxed);
+            self.store_arrival();
         }
         Ok(())
     }

@@ -30,12 +30,13 @@ impl Segment {
         Self::create_as(FileState::Download, home, base_offset, 0, now)
     }
 
-    /// Completes the segment and makes its files and their names durable. `modified` is the last
-    /// write time of the replaced segments; retention uses it for records without timestamps.
+    /// Completes the segment and makes its files and their names durable. `modified` is the
+    /// arrival time of its records.
     pub(crate) fn finish_cleaned(&self, modified: TimestampMs) -> Result<(), FileError> {
         self.seal()?;
         self.map_len.store(self.size(), Ordering::Relaxed);
         self.index.lock().modified = modified;
+        self.store_arrival();
         self.sync()?;
         let dir = self.home.dir();
         self.home
@@ -67,7 +68,7 @@ impl Segment {
         Self::remove_files(&self.home, self.base_offset, self.state())
     }
 
-    /// When the segment was last written.
+    /// When its newest records arrived at the leader. It may be later, for example after a copy of the file.
     pub fn modified(&self) -> TimestampMs {
         self.index.lock().modified
     }

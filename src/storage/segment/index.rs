@@ -29,7 +29,8 @@ pub(super) struct SegmentIndex {
     pub first_timestamp: Option<TimestampMs>,
     /// When the segment was opened. Replaces the first timestamp if batches have none.
     pub opened: TimestampMs,
-    /// When the segment was last written. Replaces the largest timestamp if batches have none.
+    /// When its newest records arrived at the leader, or a later time. Replaces the largest timestamp if batches
+    /// have none. The modification time of the `.log` file stores it.
     pub modified: TimestampMs,
     /// The index files do not match the log file and must be rebuilt before use.
     pub damaged: bool,

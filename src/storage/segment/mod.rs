@@ -256,7 +256,7 @@ impl Segment {
     }
 
     /// Closes the files and their maps.
-    pub(super) fn close_files(&self) {
+    pub(crate) fn close_files(&self) {
         self.log.close();
         let indexes = self.indexes.get().into_iter();
         indexes.flat_map(|it| &**it).for_each(|slot| slot.close());

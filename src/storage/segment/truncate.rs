@@ -73,6 +73,7 @@ impl Segment {
                 .sync_data()
                 .map_err(FileError::io("sync", &path))?;
         }
+        self.store_arrival();
         self.forget_index_from(position, offset, now)?;
         self.truncate_transactions(offset)?;
         Ok(())
@@ -135,7 +136,6 @@ impl Segment {
         }
         index.since_entry = 0;
         index.indexed_to = position;
-        index.modified = now;
         if position == 0 {
             index.first_timestamp = None;
             index.opened = now;
@@ -166,7 +166,7 @@ impl Segment {
         let files = SegmentFiles {
             offset_index: Some(0),
             time_index: Some(0),
-            modified: now,
+            modified: index.modified,
             ..SegmentFiles::default()
         };
         *index = SegmentIndex::new(&files, now);

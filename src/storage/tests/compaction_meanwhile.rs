@@ -20,7 +20,7 @@ impl LogOwner for Backfilled {
         let mut visits = self.visits.lock();
         *visits += 1;
         if let Some(log) = log.as_mut().filter(|_| *visits < 500) {
-            append_at(log, &[("old", NOW - 5000)], 0).unwrap();
+            append_old(log, "old", NOW - 5000);
             log.set_high_watermark(log.log_end_offset());
         }
         log.as_mut().map(visit).is_some()

@@ -263,11 +263,21 @@ pub(super) fn append_at(
 
 /// Deletes all segments that retention does not keep. Returns how many.
 pub(super) fn delete_old_segments(log: &mut Log, now: TimestampMs) -> Result<usize, LogError> {
+    log.set_clearance(crate::Clearance::all(now));
     let (before, mut deleted) = (log.log_end_offset(), 0);
     while log.delete_oldest_segment(before, now)? {
         deleted += 1;
     }
     Ok(deleted)
+}
+
+/// Appends a record that has arrived at the time of its timestamp.
+pub(super) fn append_old(log: &mut Log, value: &str, time: TimestampMs) {
+    let batch = batch(&[(value, time)], Codec::None, Producer::NONE);
+    let origin = AppendOrigin::Coordinator {
+        transaction_version: 0,
+    };
+    log.append_built(&batch, 0, origin, None, time).unwrap();
 }
 
 /// All records from `offset` to `bound`, at most `max_bytes` per read.

@@ -227,7 +227,7 @@ fn retention_frees_space_on_a_full_disk() {
     });
     let mut log = bench.create();
     for n in 0..100 {
-        append_at(&mut log, &[("old", NOW - 5000 + n)], 0).unwrap();
+        append_old(&mut log, "old", NOW - 5000 + n);
     }
     log.set_high_watermark(100);
     bench.flush();
@@ -456,12 +456,11 @@ fn segment_deletion_is_retried_after_a_failed_rename() {
         bench.config.retention_ms = 1000;
         let mut log = bench.create();
         for n in 0..20 {
-            append_at(
+            append_old(
                 &mut log,
-                &[("old and long enough to fill a segment", NOW - 5000 + n)],
-                0,
-            )
-            .unwrap();
+                "old and long enough to fill a segment",
+                NOW - 5000 + n,
+            );
         }
         log.set_high_watermark(20);
         let (segments, mut renames) = (log.segments().len(), 0);

@@ -185,7 +185,7 @@ fn retention_ends_despite_concurrent_appends_of_expired_records() {
     bench.config.retention_ms = 1000;
     let mut log = bench.create();
     let append_old = |log: &mut Log| {
-        append_at(log, &[("old", NOW - 5000)], 0).unwrap();
+        append_old(log, "old", NOW - 5000);
         log.set_high_watermark(log.log_end_offset());
     };
     (0..20).for_each(|_| append_old(&mut log));
@@ -283,7 +283,7 @@ fn emptied_log_keeps_its_end_offset_after_a_power_failure_at_any_point() {
         let mut log = bench.create();
         log.set_flush_on_ack(true);
         for n in 0..10 {
-            append_at(&mut log, &[("v", NOW - 5000 + n)], 0).unwrap();
+            append_old(&mut log, "v", NOW - 5000 + n);
         }
         bench.flush();
         log.set_high_watermark(10);

@@ -81,18 +81,19 @@ pub struct Entry {
     /// The memory that its index takes.
     pub index_bytes: u32,
     pub max_timestamp: TimestampMs,
-    pub uploaded_ms: TimestampMs,
+    /// No record arrived later. Release 0.6 and earlier ones have stored the time of the upload.
+    pub arrived_ms: TimestampMs,
     /// Set if this is a page. `bytes` and the times are then the sum and the maxima of its entries.
     pub page: Option<Page>,
 }
 
 impl Entry {
-    /// The time from which retention counts.
+    /// The time from which retention counts, unless the records arrived later.
     pub fn retained_since(&self) -> TimestampMs {
         if self.max_timestamp >= 0 {
             self.max_timestamp
         } else {
-            self.uploaded_ms
+            self.arrived_ms
         }
     }
 
@@ -120,7 +121,7 @@ impl Entry {
         w.uvarint(self.bytes);
         w.uvarint(self.index_bytes.into());
         w.i64(self.max_timestamp);
-        w.i64(self.uploaded_ms);
+        w.i64(self.arrived_ms);
     }
 
     pub(super) fn read(r: &mut WireReader<'_>) -> Result<Self, DecodeError> {
@@ -132,7 +133,7 @@ impl Entry {
             bytes: r.uvarint()?,
             index_bytes: read_u32(r)?,
             max_timestamp: r.i64()?,
-            uploaded_ms: r.i64()?,
+            arrived_ms: r.i64()?,
             page: None,
         };
         let is_valid = (0..entry.end).contains(&entry.start)

@@ -118,7 +118,7 @@ fn entry_for(name: UploadName, entries: &[Entry], within: Option<Within>) -> Ent
         bytes: entries.iter().map(|it| it.bytes).sum(),
         index_bytes: 0,
         max_timestamp: highest(|it| it.max_timestamp),
-        uploaded_ms: highest(|it| it.uploaded_ms),
+        arrived_ms: highest(|it| it.arrived_ms),
         page: Some(Page {
             level: entries[0].level() + 1,
             uploads: entries.iter().map(Entry::uploads).sum::<u64>() as u32,

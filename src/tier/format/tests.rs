@@ -200,7 +200,7 @@ fn manifest_bytes(uploads: i64) -> (usize, usize) {
         let entry = manifest(&[offset, offset + 1]).entries.remove(0);
         root.push(Entry {
             max_timestamp: 1 << 41,
-            uploaded_ms: 1 << 41,
+            arrived_ms: 1 << 41,
             ..entry
         });
         let sealed = root.seal(|| {

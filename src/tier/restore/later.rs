@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::access::{Acl, AclPermission};
 use klamm_base::metadata::uploads::Claim;
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
@@ -61,6 +62,7 @@ pub(super) fn carried_over(
     restored: &MetadataImage,
     newest: &MetadataImage,
     last_number: u64,
+    now: TimestampMs,
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     let ids = restored
@@ -84,6 +86,7 @@ pub(super) fn carried_over(
     if let Some(claim) = restored.bucket().claim() {
         records.push(MetadataRecord::BucketClaim(Arc::new(Claim {
             known_snapshot: last_number,
+            restored_ms: now,
             ..Claim::clone(claim)
         })));
     }

@@ -154,6 +154,7 @@ impl GroupProgress {
                     shard.replay(
                         Position {
                             offset: record.offset,
+                            timestamp: batch.header.max_timestamp,
                             transaction: None,
                         },
                         decoded,

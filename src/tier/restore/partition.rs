@@ -505,14 +505,6 @@ impl PlannedPartition {
         self.sources(0).iter().map(|it| it.bytes()).sum()
     }
 
-    /// For each of its objects, the time from which retention counts.
-    pub(crate) fn retained_since(&self) -> impl Iterator<Item = TimestampMs> {
-        let entries = self.manifest.iter().flat_map(|manifest| &manifest.entries);
-        let entries = entries.filter(|it| it.end > self.start);
-        let tail = self.tail.iter().map(|_| self.marker_time);
-        entries.map(|it| it.retained_since()).chain(tail)
-    }
-
     pub fn has_backup(&self) -> bool {
         self.summary.is_some() || !self.tail.is_empty()
     }
@@ -568,7 +560,7 @@ fn replaced_after(
     let first = manifest.entries.first();
     let is_later = manifest.origin.is_none()
         && manifest.is_compacted
-        && first.is_none_or(|it| it.uploaded_ms > at);
+        && first.is_none_or(|it| it.arrived_ms > at);
     let sequence = first.map_or(name.sequence, |it| it.name.sequence);
     let mut names = listing.names(Kind::Manifest);
     names.find(|it| it.sequence < sequence).filter(|_| is_later)

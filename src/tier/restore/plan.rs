@@ -260,6 +260,7 @@ impl Plan {
             &image,
             &self.newest.image,
             self.last_number,
+            now,
         ));
         records.extend(self.kept_configs().into_iter().map(|(key, value)| {
             MetadataRecord::Config {

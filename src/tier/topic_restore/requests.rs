@@ -7,13 +7,13 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::rules::{self, Ages, refused};
+use super::rules::{self, refused};
 use crate::restore::{
     Found, Origin, PlannedPartition, RestoreError, RestoreOptions, TopicPlan, check_room,
 };
 use crate::{CONTROLLER_TIMEOUT, Tier};
 use klamm_base::config::{Overrides, TopicConfig};
-use klamm_base::ids::{BrokerId, TimestampMs, TopicId};
+use klamm_base::ids::{BrokerId, TopicId};
 use klamm_base::metadata::{MetadataImage, ReplicaGoal, TopicImage};
 use klamm_base::tasks::{blocking, join_all};
 use klamm_base::{ApiError, ErrorCode};
@@ -197,14 +197,7 @@ impl Tier {
         };
         // The controller validates the configs, which must precede their use here.
         let mut begun = controller.begin_restore(begin.clone()).await?;
-        let times = || planned.iter().flat_map(|it| it.retained_since());
-        let ages = Ages {
-            oldest_ms: times().min().unwrap_or(TimestampMs::MAX),
-            newest_ms: times().max().unwrap_or(TimestampMs::MAX),
-        };
         let config = TopicConfig::resolve(&self.broker.effective.settings(), &configs);
-        let expired_before_ms =
-            rules::expired_before(&config, request, ages, self.broker.record_time())?;
         // The records of a tiered topic leave the disks while it is restored.
         let mut bytes: u64 = planned.iter().map(PlannedPartition::bytes).sum();
         if config.is_tiered() && image.own_claim().is_some() {
@@ -229,7 +222,6 @@ impl Tier {
             topic_id: begun.topic_id,
             replicas: begun.replicas,
             configs: settings(configs),
-            expired_before_ms,
             exceeds_retention_bytes: planned
                 .iter()
                 .any(|it| rules::is_too_large(&config, it.bytes())),

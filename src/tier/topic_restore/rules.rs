@@ -3,14 +3,12 @@
 use klamm_base::audit::topic::AUDIT;
 use klamm_base::config::{Overrides, TopicConfig};
 use klamm_base::coordinator_topics;
-use klamm_base::ids::{TimestampMs, TopicId};
+use klamm_base::ids::TopicId;
 use klamm_base::metadata::{MetadataImage, ResourceType};
 use klamm_base::own_topics;
 use klamm_base::topic_name::validate_topic_name;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_protocol::restores::RestoreTopicRequest;
-
-const RETENTION_MS: &str = "retention.ms";
 
 pub(super) fn refused(message: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, message)
@@ -89,66 +87,7 @@ pub(super) fn new_configs(mut configs: Overrides, request: &RestoreTopicRequest)
     configs
 }
 
-/// The ages of the records in a backup.
-#[derive(Clone, Copy)]
-pub(super) struct Ages {
-    /// Retention deletes the oldest records once this time has expired.
-    pub oldest_ms: TimestampMs,
-    /// The same for the newest records.
-    pub newest_ms: TimestampMs,
-}
-
-/// The time before which retention deletes restored records at once; `None` if it deletes none. Fails if it
-/// would delete all, unless the request has chosen that retention.
-pub(super) fn expired_before(
-    config: &TopicConfig,
-    request: &RestoreTopicRequest,
-    ages: Ages,
-    now: TimestampMs,
-) -> Result<Option<TimestampMs>, ApiError> {
-    let limit = now.saturating_sub(config.retention_ms);
-    if !config.cleanup_delete || config.retention_ms < 0 {
-        return Ok(None);
-    }
-    if ages.newest_ms < limit && !request.configs.iter().any(|it| it.key == RETENTION_MS) {
-        return Err(refused(format!(
-            "With {RETENTION_MS}={}, the topic would delete all restored records at once. Choose a longer retention, for example --config {RETENTION_MS}=-1.",
-            config.retention_ms
-        )));
-    }
-    Ok((ages.oldest_ms < limit).then_some(limit))
-}
-
 /// Whether retention may delete records of a partition with this size.
 pub(super) fn is_too_large(config: &TopicConfig, bytes: u64) -> bool {
     config.cleanup_delete && u64::try_from(config.retention_bytes).is_ok_and(|limit| bytes > limit)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use klamm_protocol::links::Setting;
-
-    #[test]
-    fn retention_deletes_no_restored_record_unannounced() {
-        let config = TopicConfig {
-            retention_ms: 100,
-            ..TopicConfig::default()
-        };
-        let mut request = RestoreTopicRequest::default();
-        let ages = Ages {
-            oldest_ms: 10,
-            newest_ms: 50,
-        };
-        let judge = |request: &_, now| expired_before(&config, request, ages, now).ok();
-        assert_eq!(
-            [105, 120, 200].map(|now| judge(&request, now)),
-            [Some(None), Some(Some(20)), None]
-        );
-        request.configs.push(Setting {
-            key: RETENTION_MS.into(),
-            value: "100".into(),
-        });
-        assert_eq!(judge(&request, 200), Some(Some(100)));
-    }
 }

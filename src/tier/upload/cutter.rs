@@ -211,7 +211,10 @@ impl Cutter {
             chunks: self.chunks,
             aborted,
         };
-        (index.entry.index_bytes, index.entry.uploaded_ms) = (index.memory() as u32, now);
+        let end = index.entry.end;
+        let arrival = self.partition.with_log(|log| log.arrival_before(end));
+        index.entry.arrived_ms = arrival.unwrap_or(now);
+        index.entry.index_bytes = index.memory() as u32;
         // The checksum does not cover the epoch in the header.
         let epoch = self.last.and_then(|last| {
             self.partition

@@ -2,9 +2,9 @@
 
 use crate::format::manifest::Manifest;
 use klamm_base::ids::{Offset, TimestampMs};
-use klamm_base::metadata::uploads::ManifestSummary;
+use klamm_base::metadata::uploads::{ManifestSummary, OldestEntry};
 use klamm_replica::partition::UploadState;
-use klamm_storage::is_too_large;
+use klamm_storage::{Clearance, is_too_large};
 
 /// The most records in one entry.
 pub const UPLOAD_BYTES: u64 = 1 << 30;
@@ -23,6 +23,8 @@ pub struct Circumstances {
     pub wants_room: bool,
     /// `None` while nothing may expire. 0 while only sizes count.
     pub expiry_time: Option<TimestampMs>,
+    /// The records of a restored cluster have arrived at this time.
+    pub restored_ms: TimestampMs,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -131,8 +133,7 @@ pub fn due(state: &UploadState, at: Circumstances) -> Due {
                 state,
                 at,
                 manifest.bytes as u64 + state.waiting_segment_bytes,
-                manifest.oldest.bytes as u64,
-                manifest.oldest.retained_since,
+                manifest.oldest,
             ));
     due
 }
@@ -156,18 +157,16 @@ fn needs_replacement(state: &UploadState, manifest: &ManifestSummary) -> bool {
 }
 
 /// `size` must not be above that of the partition from the `oldest` entry on (KAFKA-20732).
-fn has_expired(
-    state: &UploadState,
-    at: Circumstances,
-    size: u64,
-    oldest: u64,
-    retained_since: TimestampMs,
-) -> bool {
+fn has_expired(state: &UploadState, at: Circumstances, size: u64, oldest: OldestEntry) -> bool {
     let Some(now) = at.expiry_time.filter(|_| state.applies_retention) else {
         return false;
     };
+    let clearance = state.clearance.unwrap_or(Clearance::all(now));
+    let since = oldest.retained_since.max(at.restored_ms);
+    let age = now.min(clearance.time).saturating_sub(since);
     let (ms, bytes) = (state.config.retention_ms, state.config.retention_bytes);
-    (ms >= 0 && now.saturating_sub(retained_since) > ms) || is_too_large(size, oldest, bytes)
+    (ms >= 0 && age > ms && oldest.end <= clearance.below)
+        || is_too_large(size, oldest.bytes as u64, bytes)
 }
 
 /// The end of the entries before the first page that have expired. Those that begin on the disk expire with their
@@ -182,8 +181,12 @@ pub fn expired_before(state: &UploadState, at: Circumstances, manifest: &Manifes
     for entry in manifest.entries.iter().filter(|_| !manifest.is_compacted) {
         let is_local = entry.start.max(manifest.start) >= state.local_start;
         let is_page = entry.page.is_some();
-        if is_page || is_local || !has_expired(state, at, size, entry.bytes, entry.retained_since())
-        {
+        let oldest = OldestEntry {
+            end: entry.end,
+            bytes: entry.bytes as i64,
+            retained_since: entry.retained_since().max(entry.arrived_ms),
+        };
+        if is_page || is_local || !has_expired(state, at, size, oldest) {
             break;
         }
         size -= entry.bytes;

@@ -269,7 +269,7 @@ impl Job {
             end: offsets.end,
             index_bytes: index.memory() as u32,
             max_timestamp: NO_TIMESTAMP,
-            uploaded_ms: self.tier.broker.record_time(),
+            arrived_ms: self.tier.broker.record_time(),
             ..Entry::default()
         };
         let path = self.folder.path(Object::new(index.entry.name, Kind::Index));

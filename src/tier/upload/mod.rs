@@ -189,7 +189,9 @@ impl Tier {
     }
 
     fn circumstances(&self) -> Circumstances {
+        let image = self.broker.metadata.image();
         Circumstances {
+            restored_ms: image.bucket().claim().map_or(0, |it| it.restored_ms),
             is_overdue: false,
             wants_room: self.broker.replicas.logs.wants_room(),
             expiry_time: self

@@ -22,6 +22,7 @@ use klamm_replica::partition::UploadState;
 
 const KEPT_POINTS: usize = 3;
 const AT: Circumstances = Circumstances {
+    restored_ms: 0,
     is_overdue: true,
     wants_room: false,
     expiry_time: None,

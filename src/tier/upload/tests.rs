@@ -21,6 +21,7 @@ use klamm_storage::Cut;
 use klamm_storage::transaction_index::AbortedTxn;
 
 const OVERDUE: Circumstances = Circumstances {
+    restored_ms: 0,
     is_overdue: true,
     wants_room: false,
     expiry_time: None,

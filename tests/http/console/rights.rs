@@ -51,11 +51,13 @@ fn every_route_checks_rights() {
     admin.create("dlq.jobs", 1);
     let at = Terminal::at(&node);
     at.file("password", "secret");
-    at.ok(
-        "config alter --group workers --config errors.deadletterqueue.topic.name=dlq.jobs \
-           --user admin --password-file password --mechanism PLAIN",
-    );
     let login = "--user admin --password-file password --mechanism PLAIN";
+    for line in [
+        "topic alter dlq.jobs --config errors.deadletterqueue.group.enable=true",
+        "config alter --group workers --config errors.deadletterqueue.topic.name=dlq.jobs",
+    ] {
+        at.ok(&format!("{line} {login}"));
+    }
     admin.create("jobs", 1);
     at.ok_with("a\nb\n", &format!("produce jobs {login}"));
     at.ok(&format!(

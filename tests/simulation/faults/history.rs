@@ -17,7 +17,7 @@ pub type CountedTime = Duration;
 pub type RecordId = usize;
 
 pub const DAY: Duration = Duration::from_hours(24);
-/// The default retention of records, offsets and transactional ids.
+/// The default retention of records and transactional ids.
 pub const WEEK: Duration = Duration::from_hours(7 * 24);
 
 /// The longest time until the followers of a healthy cluster have a record.
@@ -50,6 +50,8 @@ pub struct History {
     pub finished: Time,
     /// The end of the last days that the clocks have skipped.
     pub skipped_to: Time,
+    /// The first commit of the slow group that was acknowledged.
+    pub fell_behind: Option<Span>,
     pub readings: Vec<Reading>,
     /// The acknowledged records of the application, each with the offset of its input.
     pub outputs: Vec<(Offset, RecordId)>,
@@ -80,7 +82,7 @@ impl History {
         time + limit <= self.skipped_to
     }
 
-    /// Whether retention may delete the record at any moment.
+    /// Whether retention may delete the record at any moment, unless a group still needs it.
     pub fn has_expired(&self, id: RecordId) -> bool {
         let write = &self.writes[id];
         write.partition.0 != Topic::Compacted && self.is_older(write.span.from, WEEK)

@@ -348,7 +348,9 @@ pub enum Step {
     AwaitUpkeep(u64),
     /// All clocks move forward at once, also the monotonic ones.
     SkipDays(u32),
-    /// The records that are older than their retention must be deleted.
+    /// A group commits the first offset of a partition, and never reads it.
+    FallBehind,
+    /// Sets a retention of a week, after which older records must be deleted.
     Expire,
     /// Every client must complete a round of its work.
     Serve,

@@ -8,7 +8,7 @@ use tracing::info;
 
 use super::backup;
 use super::clients::admin::Assignment;
-use super::clients::{Clients, admin, records, status};
+use super::clients::{Clients, admin, groups, records, status};
 use super::cluster::Cluster;
 use super::history::{DAY, Event, Loss, Span, Time};
 use super::inspection::{Topics, inspect};
@@ -156,6 +156,7 @@ impl Site {
                 self.cluster.time_limit.skip(DAY * days);
                 self.cluster.operator.recorder.history().skipped_to = self.now();
             }
+            Step::FallBehind => self.fall_behind().await,
             Step::Expire => self.await_expiry().await?,
             Step::Serve => self.serve().await?,
             Step::Stall | Step::ServeOrStall => self.observe(step == Step::Stall).await?,
@@ -439,12 +440,29 @@ impl Site {
         view.is_calm.set(false);
     }
 
+    /// Another fault may prevent the commit.
+    async fn fall_behind(&mut self) {
+        let from = self.now();
+        let operator = &mut self.cluster.operator;
+        let committed = groups::commit(operator, groups::SLOW_GROUP, 0).await;
+        if operator.refreshing(committed).await.is_ok() {
+            let until = Some(operator.recorder.now());
+            let mut history = operator.recorder.history();
+            history.fell_behind.get_or_insert(Span { from, until });
+        }
+    }
+
     async fn await_expiry(&mut self) -> Result<(), String> {
         let Cluster {
             operator,
             time_limit,
             ..
         } = &mut self.cluster;
+        let set = async || {
+            let result = admin::set_retention(operator, Topic::Plain).await;
+            operator.refreshing(result).await
+        };
+        time_limit.until("a retention is set", set).await?;
         let expired = async || {
             let result = records::check_expired(operator, Partition(Topic::Plain, 0)).await;
             operator.refreshing(result).await

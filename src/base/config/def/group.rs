@@ -49,8 +49,8 @@ keys! {
         "offset.metadata.max.bytes" = "4096" => offset_metadata_max_bytes: i32 { bytes, at_least(0) }
 
         /// Time that committed offsets are kept after the group's last member has left, or for
-        /// standalone consumers after the last commit.
-        "offsets.retention.minutes" = "10080" => offsets_retention_minutes: i32 { minutes, at_least(1) }
+        /// standalone consumers after the last commit. By default, they stay as long as their topic.
+        "offsets.retention.minutes" = "2147483647" => offsets_retention_minutes: i32 { minutes, at_least(1) }
 
         /// Interval at which klamm looks for expired offsets.
         "offsets.retention.check.interval.ms" = "600000" => offsets_retention_check_interval_ms: i64 { millis, at_least(1) }

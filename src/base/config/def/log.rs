@@ -164,6 +164,10 @@ keys! {
         /// commits, deletions and metadata changes continue. 0 uses the whole disk.
         "log.dir.min.free.bytes" = "67108864" => dir_min_free_bytes: i64 { bytes, at_least(0), cluster_wide }
 
+        /// Share of each file system, in percent, that expired records must leave free. With less
+        /// free space, retention deletes the oldest of them, even if a group has not read them.
+        "log.retention.unread.min.free.percent" = "15" => unread_min_free_percent: i32 { between(1, 100), cluster_wide }
+
         /// Largest size of the journal in each data directory. One write to
         /// the journal makes the new records of all partitions durable. klamm creates the file when
         /// a journal would save many flushes, and uses at most a sixteenth of the free disk space.

@@ -106,12 +106,13 @@ keys! {
         /// archived. The last batch may exceed it.
         "share.partition.max.record.locks" = "2000" => partition_max_record_locks: i32 { between(100, 10_000), synonyms(&[same("group.share.partition.max.record.locks")]) }
 
-        /// Where the group begins in a topic that it has not read yet. Partitions that are added
-        /// later are read from their first record.
-        "share.auto.offset.reset" = "latest" => auto_offset_reset: OffsetReset { form("latest, earliest, or by_duration: and an ISO 8601 duration", OffsetReset::check) }
+        /// Where the group begins in a topic that it has not read yet. If not set, it begins at the
+        /// first record of a partition that no other group has read, and otherwise at the end.
+        /// Partitions that are added later are always read from their first record.
+        "share.auto.offset.reset" = null => auto_offset_reset: Option<OffsetReset> { form("latest, earliest, or by_duration: and an ISO 8601 duration", OffsetReset::check), example("earliest") }
 
         /// With `read_committed`, records of a transaction are delivered only if it was committed.
-        "share.isolation.level" = "read_uncommitted" => isolation_level: IsolationLevel { one_of(IsolationLevel::WORDS) }
+        "share.isolation.level" = "read_committed" => isolation_level: IsolationLevel { one_of(IsolationLevel::WORDS) }
 
         /// Whether members may renew their locks.
         "share.renew.acknowledge.enable" = "true" => renew_enable: bool
@@ -120,18 +121,19 @@ keys! {
         "share.delivery.order" = "none" => order: DeliveryOrder { one_of(DeliveryOrder::WORDS) }
 
         /// Delay before the second delivery of a record that was released, or whose lock expired.
-        /// It doubles with each further delivery.
-        "share.retry.backoff.ms" = "0" => retry_backoff_ms: i32 { millis, at_least(0) }
+        /// It doubles with each further delivery. If not set, a released record is delivered again
+        /// at once, and then after 10, 20 and 40 seconds, and so on.
+        "share.retry.backoff.ms" = null => retry_backoff_ms: Option<i32> { millis, at_least(0) }
 
-        /// Upper limit of the delay that begins at `share.retry.backoff.ms`.
+        /// Upper limit of the delay between two deliveries of a record.
         "share.retry.backoff.max.ms" = "900000" => retry_backoff_max_ms: i32 { millis, at_least(0) }
 
-        /// Topic for records that were rejected or delivered too often. If empty, the group skips
-        /// them.
-        "errors.deadletterqueue.topic.name" = "" => dead_letter_topic: String
+        /// Topic for records that were rejected or delivered too often. If not set, klamm creates
+        /// a topic for the group's dead letters. If empty, the group keeps none.
+        "errors.deadletterqueue.topic.name" = null => dead_letter_topic: Option<String>
 
         /// Whether dead letters have the key, value and headers of their records. Otherwise they
-        /// only say where the record is.
+        /// only say where the record is. Needs `errors.deadletterqueue.topic.name`.
         "errors.deadletterqueue.copy.record.enable" = "false" => copies_dead_letters: bool
 
         /// The principal that configured the dead-letter topic. Its ACLs apply when the broker

@@ -211,7 +211,9 @@ keys! {
         /// Size of a partition above which klamm deletes its oldest segments; −1 is no limit.
         "retention.bytes" = "-1" => retention_bytes: i64 { bytes, synonyms(&[same("log.retention.bytes")]) }
 
-        /// Shortest time that records are kept; −1 is for ever.
+        /// Shortest time that records are kept, after both their timestamp and their arrival; −1 is
+        /// for ever. If neither the topic nor the brokers set it, records also stay while a group
+        /// has to read them and the disks have spare space.
         "retention.ms" = "604800000" => retention_ms: i64 {
             millis, at_least(-1),
             synonyms(&[
@@ -274,6 +276,9 @@ keys! {
 
         /// `min.insync.replicas`. [`TopicConfig::resolve`] finds out whether it is derived.
         min_insync_replicas: MinIsr = MinIsr::Set(values.get("min.insync.replicas")),
+
+        /// Whether the topic or all brokers set `retention.ms`. [`TopicConfig::resolve`] finds that out.
+        has_chosen_retention: bool = false,
 
         /// Whether the user has asked to delete the uploads. [`TopicConfig::resolve`] finds that out.
         drops_uploads: bool = false,

@@ -18,6 +18,7 @@ use bytes::Bytes;
 
 use self::watchdog::Watchdog;
 use super::{DirEntry, Disk, DiskFile, DiskMap, LockAttempt, OpenMode, Space};
+use crate::ids::TimestampMs;
 use crate::tasks::{step_aside, workers};
 
 pub struct GuardedDisk {
@@ -164,6 +165,10 @@ impl DiskFile for GuardedFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.short(|| self.inner.set_len(len))
+    }
+
+    fn set_modified(&self, time: TimestampMs) -> io::Result<()> {
+        self.short(|| self.inner.set_modified(time))
     }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {

@@ -12,7 +12,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Weak};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 
@@ -21,6 +21,7 @@ use self::residency::has_pages;
 pub use self::residency::reload_evicted;
 use super::page_faults::Guarded;
 use super::{BLOCK, DirEntry, Disk, DiskFile, DiskMap, LockAttempt, OpenMode, Space};
+use crate::ids::TimestampMs;
 use crate::system::{System, system, write_to_drive};
 
 fn may_write(path: &Path) -> bool {
@@ -340,6 +341,11 @@ impl DiskFile for RealFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.file.set_len(len)
+    }
+
+    fn set_modified(&self, time: TimestampMs) -> io::Result<()> {
+        let since_epoch = Duration::from_millis(time.max(0) as u64);
+        self.file.set_modified(UNIX_EPOCH + since_epoch)
     }
 
     fn map(&self, len: u64) -> io::Result<Arc<dyn DiskMap>> {

@@ -11,6 +11,7 @@ use parking_lot::MutexGuard;
 use super::state::{FileChange, Held, State, put};
 use super::{Operation, SimulatedDisk};
 use crate::disk::{BLOCK, DiskFile, DiskMap};
+use crate::ids::TimestampMs;
 
 pub(super) struct SimulatedFile {
     pub disk: SimulatedDisk,
@@ -153,6 +154,11 @@ impl DiskFile for SimulatedFile {
         file.reserved = 0;
         file.modified = now;
         file.pending.push(FileChange::SetLen(len));
+        Ok(())
+    }
+
+    fn set_modified(&self, time: TimestampMs) -> io::Result<()> {
+        self.state()?.file(self.ino).modified = time;
         Ok(())
     }
 

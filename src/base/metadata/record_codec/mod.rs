@@ -59,8 +59,9 @@ mod kind {
     pub const DELETED_TOPIC: u64 = 29;
 }
 
-/// The tagged field of BucketClaim.
+/// The tagged fields of BucketClaim.
 const KNOWN_SNAPSHOT: u64 = 0;
+const RESTORED_MS: u64 = 1;
 /// The tagged field of DeletedTopic.
 const REPLICA_GOAL: u64 = 0;
 
@@ -122,8 +123,11 @@ impl MetadataRecord {
             Self::BucketClaim(claim) => framed(kind::BUCKET_CLAIM, &|w| {
                 w.str(&claim.cluster_id);
                 w.uuid(claim.token);
-                let known = claim.known_snapshot;
-                w.tagged(&[(KNOWN_SNAPSHOT, known > 0, &|w| w.uvarint(known))]);
+                let (known, restored) = (claim.known_snapshot, claim.restored_ms);
+                w.tagged(&[
+                    (KNOWN_SNAPSHOT, known > 0, &|w| w.uvarint(known)),
+                    (RESTORED_MS, restored > 0, &|w| w.i64(restored)),
+                ]);
             }),
             Self::DeletedTopic { topic_id, topic } => framed(kind::DELETED_TOPIC, &|w| {
                 w.uuid(*topic_id);
@@ -310,8 +314,10 @@ impl MetadataRecord {
             kind::BUCKET_CLAIM => {
                 let mut claim = Claim::new(r.text()?, r.uuid()?);
                 r.tagged(|tag, r| {
-                    if tag == KNOWN_SNAPSHOT {
-                        claim.known_snapshot = r.uvarint()?;
+                    match tag {
+                        KNOWN_SNAPSHOT => claim.known_snapshot = r.uvarint()?,
+                        RESTORED_MS => claim.restored_ms = r.i64()?,
+                        _ => {}
                     }
                     Ok(())
                 })?;

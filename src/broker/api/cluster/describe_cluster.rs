@@ -14,8 +14,9 @@ use crate::api::reply::Reply;
 use crate::api::session::Context;
 use klamm_base::ErrorCode;
 use klamm_base::ids::NO_LEADER;
+use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::{BrokerRegistration, Roles};
-use klamm_protocol::voters::ALL_NODES_TAG;
+use klamm_protocol::voters::{ALL_NODES_TAG, HIDDEN_NODES_TAG};
 
 /// Value of `EndpointType` for brokers.
 const BROKERS: i8 = 1;
@@ -75,13 +76,33 @@ fn describe(cx: &Context, request: &DescribeClusterRequest) -> DescribeClusterRe
     let cluster_id = image
         .cluster()
         .map(|c| StrBytes::from_string(c.cluster_id.to_string()));
-    let response = DescribeClusterResponse::default()
+    let mut response = DescribeClusterResponse::default()
         .with_cluster_id(cluster_id.unwrap_or_default())
         .with_endpoint_type(request.endpoint_type)
         .with_controller_id(controller)
         .with_brokers(brokers);
+    if wants_all && let Some(text) = hidden_nodes(&image, &session.listener) {
+        response = response.with_unknown_tagged_field(HIDDEN_NODES_TAG, text.into());
+    }
     match request.include_cluster_authorized_operations {
         true => response.with_cluster_authorized_operations(session.operations_on_cluster()),
         false => response,
     }
+}
+
+/// Through this listener, the other responses show these brokers and their replicas as offline.
+fn hidden_nodes(image: &MetadataImage, listener: &str) -> Option<String> {
+    let running = image
+        .brokers()
+        .values()
+        .filter(|it| !it.fenced && it.holds_partitions());
+    let hidden = running.filter(|it| it.endpoint(listener).is_none());
+    let ids = Vec::from_iter(hidden.map(|it| it.id.to_string()));
+    let nodes = if ids.len() == 1 { "node" } else { "nodes" };
+    (!ids.is_empty()).then(|| {
+        format!(
+            "the state of {nodes} {} is unknown through the listener {listener}, which not all nodes have; connect to a listener that every node has",
+            ids.join(", ")
+        )
+    })
 }

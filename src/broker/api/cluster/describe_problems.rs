@@ -17,7 +17,8 @@ use klamm_coordinator::group::facts::Readers;
 use klamm_coordinator::group::record::owned;
 use klamm_protocol::dead_letter::progress_group;
 use klamm_protocol::doctor::{
-    DeadLetterQueue, DescribeProblemsRequest, DescribeProblemsResponse, WaitingPartition,
+    DeadLetterQueue, DescribeProblemsRequest, DescribeProblemsResponse, HeldRecords,
+    WaitingPartition,
 };
 
 const FINDINGS_MAX: usize = 1000;
@@ -39,7 +40,23 @@ pub fn handle(cx: &Context, request: DescribeProblemsRequest) -> Reply<DescribeP
             return Reply::Now(response);
         }
     }
+    if request.wants_only_holds {
+        response.holds = holds(cx.session, request.topic.as_ref());
+        return Reply::Now(response);
+    }
     Reply::later(describe(cx.session.clone(), request, response))
+}
+
+fn holds(session: &Session, topic: Option<&StrBytes>) -> Vec<HeldRecords> {
+    let mut holds = session.broker.held_records();
+    holds.retain(|it| {
+        topic.is_none_or(|name| *name == it.topic)
+            && session.may_quietly(Describe, Topic, &it.topic)
+    });
+    for hold in &mut holds {
+        (hold.group).take_if(|group| !session.may_quietly(Describe, Group, group));
+    }
+    holds
 }
 
 async fn describe(
@@ -63,6 +80,9 @@ async fn describe(
     response.now = broker.clock.wall_ms();
     response.is_incomplete = survey.is_incomplete || transactions.is_none();
     response.may_describe_cluster = session.may_on_cluster(Describe);
+    if response.may_describe_cluster {
+        response.idle_groups = survey.left_out.groups as i64;
+    }
 
     // The console asks the coordinators of many groups in a row, and the events must be sorted each time.
     let events = if request.is_for_coordinator {
@@ -174,7 +194,7 @@ fn dead_letter_queue(session: &Session, group: &TrackedGroup) -> Option<DeadLett
     }
     let image = session.broker.metadata.image();
     let config = session.broker.effective.share_group(&image, &group.id);
-    let topic = &image.topic(&config.dead_letter_topic)?.name;
+    let topic = &image.topic(&config.dead_letter_topic_of(&group.id)?)?.name;
     let may_count = session.may_quietly(DescribeConfigs, Group, &group.id)
         && session.may_quietly(Describe, Group, &progress_group(&group.id))
         && session.may_quietly(Read, Topic, topic);

@@ -54,6 +54,7 @@ pub fn on_alteration(
         return Ok(());
     }
     let owner = current.next_owner(session, topic)?;
+    check_usable(session, topic)?;
     if owner.is_some() || current.owner.is_some() {
         let config = incremental_alter_configs_request::AlterableConfig::default()
             .with_name(OWNER_KEY.into())
@@ -85,12 +86,26 @@ pub fn on_replacement(
         true => current.next_owner(session, topic)?,
         false => current.owner,
     };
+    check_usable(session, topic)?;
     resource.configs.extend(owner.map(|owner| {
         alter_configs_request::AlterableConfig::default()
             .with_name(OWNER_KEY.into())
             .with_value(Some(owner.into()))
     }));
     Ok(())
+}
+
+/// Otherwise the group would notice only with its first failed job.
+fn check_usable(session: &Session, topic: Option<&str>) -> Result<(), ApiError> {
+    let Some(name) = topic.map(str::trim).filter(|name| !name.is_empty()) else {
+        return Ok(());
+    };
+    (session.broker.check_dead_letter_topic(name)).map_err(|why| {
+        ApiError::new(
+            ErrorCode::InvalidConfig,
+            format!("Invalid {TOPIC_KEY}: {why}"),
+        )
+    })
 }
 
 fn is_on(value: &str) -> bool {

@@ -27,7 +27,7 @@ use klamm_base::ids::TopicId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::Read;
 use klamm_base::metadata::access::AclResourceType::{Group, Topic};
-use klamm_coordinator::group::request::{Outsider, Sender};
+use klamm_coordinator::group::request::{CommitOutcome, Outsider, Sender};
 use klamm_coordinator::group::shard::commit::refuse_commit;
 use klamm_protocol::events::RESET_TAG;
 use klamm_protocol::links::COPY_TAG;
@@ -54,9 +54,21 @@ pub fn handle(cx: &Context, mut request: OffsetCommitRequest) -> Reply<OffsetCom
     }
     let broker = cx.broker().clone();
     let outsider = outsider(cx, &request);
+    let group = request.group_id.0.clone();
     let answer = broker.groups.commit_offsets(version, request, outsider);
     Reply::later(async move {
-        let mut response = answer.await;
+        let CommitOutcome {
+            mut response,
+            first_in,
+        } = answer.await;
+        if !first_in.is_empty() {
+            let committed = response.topics.iter().flat_map(|topic| {
+                let stored = topic.partitions.iter().filter(|it| it.error_code == 0);
+                stored.map(|it| (topic.topic_id, it.partition_index))
+            });
+            let committed = committed.collect();
+            Box::pin(broker.store_starts(group, first_in, committed)).await;
+        }
         let committed = response
             .topics
             .iter()

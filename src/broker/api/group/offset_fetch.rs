@@ -8,7 +8,8 @@
 //! - v9: member epochs (KIP-848)
 //! - v10: topic ids (KIP-516)
 //!
-//! A partition without a committed offset has offset −1 and no error.
+//! A partition without a committed offset has offset −1 and no error. If it was empty or absent when the group first
+//! committed in its topic, it has the offset of its first record instead (decision 0079).
 
 use std::collections::HashSet;
 use std::future::ready;
@@ -74,7 +75,9 @@ pub fn handle(cx: &Context, request: OffsetFetchRequest) -> Reply<OffsetFetchRes
         };
         let answer = match obstacle {
             Some(code) => Box::pin(ready(group_error(&group, code, version))) as Pending<_>,
-            None => broker.groups.fetch_offsets(version, group, require_stable),
+            None => broker
+                .groups
+                .fetch_offsets(version, group, require_stable, image.clone()),
         };
         answers.push(match cx.session.is_limited() {
             true => visible(cx.session.clone(), answer, denied),

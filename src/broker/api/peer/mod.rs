@@ -15,4 +15,5 @@ mod membership;
 pub mod proof;
 pub mod quorum_message;
 pub mod read_replica;
+pub mod readers;
 pub mod workers;

@@ -104,7 +104,7 @@ pub mod skip {
             offset,
         } = request;
         let (key, config) = find(&session, Read, &group, &topic, partition)?;
-        if let Some(denial) = dead_letter_denial(&session, &config.dead_letter_topic) {
+        if let Some(denial) = dead_letter_denial(&session, &config) {
             // The advice for an authorization error would name the topic of the job.
             return Err(ApiError {
                 code: ErrorCode::PolicyViolation,
@@ -112,7 +112,7 @@ pub mod skip {
             });
         }
         let job = session.broker.skip_job(key, &config, offset).await?;
-        let has_dead_letter = !["", topic.as_str()].contains(&&*config.dead_letter_topic);
+        let has_dead_letter = (config.dead_letter_topic_of(&group)).is_some_and(|it| *it != *topic);
         let is_scheduled = job.state == JobState::Scheduled as i8;
         let message = format!(
             "The {} at offset {offset} was skipped, {} a dead letter.",

@@ -29,6 +29,7 @@ use klamm_coordinator::group::record::owned;
 use klamm_coordinator::group::refusal::require;
 use klamm_coordinator::share_state::record::ShareKey;
 use klamm_network::security::authorizer::Rule;
+use klamm_protocol::share::RELEASE;
 use klamm_protocol::share::ShareTopic;
 
 /// As in Kafka: the length of a UUID.
@@ -50,10 +51,8 @@ pub struct ResponseBuilder {
 
 /// Workers need no right on the dead-letter topic. But each record that a worker fetches can become a
 /// dead letter, so a worker that an ACL excludes from that topic gets no records.
-pub(super) fn dead_letter_denial(session: &Session, topic: &str) -> Option<ApiError> {
-    if topic.is_empty() {
-        return None;
-    }
+pub(super) fn dead_letter_denial(session: &Session, config: &ShareGroupConfig) -> Option<ApiError> {
+    let topic = config.chosen_dead_letter_topic()?;
     let authorizer = session.broker.access.authorizer()?;
     let verdict = session.verdict(&authorizer, Write, Topic, topic);
     if !matches!(verdict.by, Rule::Acl(_)) {
@@ -92,7 +91,7 @@ impl ResponseBuilder {
         let config = (broker.effective).share_group(&broker.metadata.image(), &group);
         Ok(Self {
             session: cx.session.clone(),
-            denial: dead_letter_denial(cx.session, &config.dead_letter_topic),
+            denial: dead_letter_denial(cx.session, &config),
             config,
             member: MemberKey { group, id },
             parts: BTreeMap::new(),
@@ -144,7 +143,7 @@ impl ResponseBuilder {
             FetchTopic::each(topics).filter(|(_, it)| !it.acknowledgement_batches.is_empty())
         {
             let id = (topic, sent.partition_index);
-            let result = self.acknowledge_one(id, &sent.acknowledgement_batches, may_renew);
+            let result = self.acknowledge_one(id, &sent.acknowledgement_batches, may_renew, epoch);
             let part = self.part(id);
             if let Err(error) = result {
                 (part.acknowledge_error_code, part.acknowledge_error_message) =
@@ -164,8 +163,13 @@ impl ResponseBuilder {
         id: PartitionId,
         batches: &[AcknowledgementBatch],
         may_renew: bool,
+        epoch: i32,
     ) -> Result<(), ApiError> {
-        let ranges = ranges(batches, may_renew).ok_or(ErrorCode::InvalidRequest)?;
+        let mut ranges = ranges(batches, may_renew).ok_or(ErrorCode::InvalidRequest)?;
+        // Clients release the records that they have fetched ahead when they close. These have not failed, so
+        // the end of the session releases them without a backoff.
+        let is_closing = epoch == CLOSE && self.config.retry_backoff_ms.is_none();
+        ranges.retain(|(_, kind)| !is_closing || *kind != RELEASE);
         let (partition, broker) = (self.partition(id)?, &self.session.broker);
         let changed = partition.change(|deliveries| {
             deliveries.acknowledge(&self.member.id, &ranges, broker.clock.mono())

@@ -17,6 +17,7 @@ use klamm_protocol::jobs::{
 use klamm_protocol::links::{AlterLinksResponse, DescribeLinksResponse};
 use klamm_protocol::node_state::DescribeNodeResponse;
 use klamm_protocol::peer::*;
+use klamm_protocol::readers::{CheckSpaceResponse, FindReadersResponse};
 use klamm_protocol::repair::ReadReplicaResponse;
 use klamm_protocol::restores::{DescribeRestoreResponse, RestoreTopicResponse};
 use klamm_protocol::session::DescribeSessionResponse;
@@ -136,6 +137,8 @@ throttle_times! {
         CopyEventsResponse
         DescribeProblemsResponse
         FindUnreadResponse
+        FindReadersResponse
+        CheckSpaceResponse
         DescribeJobsResponse
         SkipJobResponse
         FindIdleWorkersResponse

@@ -27,6 +27,7 @@ use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::AclOperation::{Read, Write};
 use klamm_base::metadata::access::AclResourceType::{Group, Topic, TransactionalId};
 use klamm_coordinator::group::record::owned;
+use klamm_coordinator::group::request::CommitOutcome;
 use klamm_coordinator::group::shard::commit::refuse_transactional_commit;
 use klamm_coordinator::mailbox::client_error;
 use klamm_coordinator::shard::Producer;
@@ -68,10 +69,15 @@ pub fn handle(cx: &Context, mut request: TxnOffsetCommitRequest) -> Reply<TxnOff
     Reply::alone(async move {
         let response = match verify(&broker, &request, version).await {
             Ok(guard) => {
-                broker
-                    .groups
-                    .commit_transactional_offsets(version, request, topic_ids.clone(), guard)
-                    .await
+                let (groups, group) = (&broker.groups, request.group_id.0.clone());
+                let ids = topic_ids.clone();
+                let outcome = groups.commit_transactional_offsets(version, request, ids, guard);
+                let CommitOutcome { response, first_in } = outcome.await;
+                if !first_in.is_empty() {
+                    // The transaction may still be aborted, so its partitions are looked at, too.
+                    Box::pin(broker.store_starts(group, first_in, BTreeSet::new())).await;
+                }
+                response
             }
             Err(error) => refuse_transactional_commit(&request, client_error(error)),
         };

@@ -48,6 +48,9 @@ use klamm_protocol::share_state::{PartitionState, StateBatch};
 /// Neither a large batch nor a busy key makes more records incomplete, so that their state fits into one record.
 const INCOMPLETE_MAX: i64 = 20_000;
 
+/// The delay before the third delivery, unless the group has its own. With the next two, five deliveries span 70 s.
+const DEFAULT_BACKOFF: Duration = Duration::from_secs(10);
+
 /// Records that wait for their dead letters.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GivenUp {
@@ -386,6 +389,8 @@ impl Deliveries {
         {
             match run.state {
                 State::Delayed { .. } => self.set(first, Some(State::Available)),
+                // The lock's duration has delayed the record enough, and its worker may be dead.
+                _ if self.config.retry_backoff_ms.is_none() => self.fail(first, State::Available),
                 _ => self.fail(first, self.delayed(run.count, now)),
             }
         }
@@ -423,10 +428,17 @@ impl Deliveries {
         }
     }
 
+    /// The state of a record after `count` failed deliveries.
     fn delayed(&self, count: i16, now: Mono) -> State {
-        let delay = millis(self.config.retry_backoff_ms) * (1 << (count.clamp(1, 31) - 1));
+        let (first, delayed_failures) = match self.config.retry_backoff_ms {
+            Some(ms) => (millis(ms), count),
+            None => (DEFAULT_BACKOFF, count - 1),
+        };
+        let delay = first * (1 << (delayed_failures.clamp(1, 31) - 1));
         match delay.min(millis(self.config.retry_backoff_max_ms)) {
-            delay if count > 0 && !delay.is_zero() => State::Delayed { until: now + delay },
+            delay if delayed_failures > 0 && !delay.is_zero() => {
+                State::Delayed { until: now + delay }
+            }
             _ => State::Available,
         }
     }
@@ -443,7 +455,7 @@ impl Deliveries {
     fn give_up(&mut self, first: Offset, reason: Reason) {
         self.tally
             .add_range(reason, first..self.runs.get(first).end);
-        let has_dead_letters = !self.config.dead_letter_topic.is_empty();
+        let has_dead_letters = self.config.has_dead_letters();
         self.set(
             first,
             has_dead_letters.then_some(State::Archiving { reason }),

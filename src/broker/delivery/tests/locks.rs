@@ -54,10 +54,10 @@ impl World {
         let config = ShareGroupConfig {
             delivery_count_limit: LIMIT.into(),
             record_lock_duration_ms: LOCK_MS,
-            retry_backoff_ms: BACKOFF_MS,
+            retry_backoff_ms: Some(BACKOFF_MS),
             retry_backoff_max_ms: BACKOFF_MAX_MS,
             partition_max_record_locks: 20,
-            dead_letter_topic: "dlq.g".into(),
+            dead_letter_topic: Some("dlq.g".into()),
             ..ShareGroupConfig::resolve(&Settings::default(), &Overrides::new())
         };
         Self {

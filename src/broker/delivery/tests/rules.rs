@@ -68,6 +68,7 @@ struct World {
 }
 
 const POSITION: Position = Position {
+    timestamp: 0,
     offset: 0,
     transaction: None,
 };
@@ -407,9 +408,9 @@ fn run(seed: u64, config: &Arc<ShareGroupConfig>) -> Verdict {
 fn violations(seeds: u64) -> impl Iterator<Item = (u64, &'static str)> {
     let config = Arc::new(ShareGroupConfig {
         record_lock_duration_ms: 3_600_000,
-        retry_backoff_ms: 100,
+        retry_backoff_ms: Some(100),
         partition_max_record_locks: LOCKS as i32,
-        dead_letter_topic: "dlq.g".into(),
+        dead_letter_topic: Some("dlq.g".into()),
         ..ShareGroupConfig::resolve(&Settings::default(), &Overrides::new())
     });
     (0..seeds).filter_map(move |seed| Some((seed, run(seed, &config).err()?)))

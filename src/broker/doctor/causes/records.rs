@@ -4,11 +4,9 @@ use std::ops::Range;
 
 use super::transactions;
 use klamm_base::ErrorCode::{self, *};
-use klamm_base::config::TopicConfig;
-use klamm_base::config::topic::TimestampType;
 use klamm_base::findings::{Finding, Kind, Severity, advice_for_name};
 use klamm_base::ids::{Offset, TimestampMs};
-use klamm_base::words::{argument, duration, plural, size};
+use klamm_base::words::{argument, plural, size};
 use klamm_network::connection::kafka_name;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::delivery_time::InvalidTime;
@@ -147,29 +145,6 @@ impl Rejection<'_> {
             _ => return None,
         })
     }
-}
-
-/// Whether retention may delete an accepted batch at once.
-#[inline]
-pub fn is_expired(header: &BatchHeader, config: &TopicConfig, now: TimestampMs) -> bool {
-    config.retention_ms >= 0
-        && (0..now.saturating_sub(config.retention_ms)).contains(&header.max_timestamp)
-        && config.timestamp_type == TimestampType::CreateTime
-        && config.cleanup_delete
-        // Kafka Streams writes the times of old windows to its compacted changelogs.
-        && !config.cleanup_compact
-}
-
-pub fn expired(topic: &str, header: &BatchHeader, now: TimestampMs) -> Finding {
-    let cause = format!(
-        "the timestamps are {} old, so retention can delete the records at once",
-        duration(now - header.max_timestamp)
-    );
-    let advice = "Check that the timestamps are in milliseconds. To keep old events, raise the topic's retention.ms, or set message.timestamp.type=LogAppendTime.";
-    Finding::new(Kind::ExpiredOnArrival, cause, advice)
-        .named("old timestamps")
-        .topic(topic)
-        .count(header.record_count)
 }
 
 pub fn ignored_times(topic: &str, records: i32) -> Finding {

@@ -7,16 +7,20 @@ use tracing::{debug, warn};
 
 use crate::Broker;
 use klamm_base::concerns::Concern;
+use klamm_base::config::Overrides;
 use klamm_base::config::agreed::Difference;
 use klamm_base::config::def::balance::CORDONED_LOG_DIRS;
 use klamm_base::config::protection::PUBLISHED_AS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
+use klamm_controller::ClusterSettings;
 use klamm_protocol::agreement::{PublishDefaultsRequest, StartupValue};
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// A running node publishes its defaults within this time.
 const UNPUBLISHED_REPORTED_AFTER: Duration = Duration::from_secs(30);
+/// Longest wait of a start. A controller with a full disk must not stop it.
+const PUBLISHING: Duration = Duration::from_secs(2);
 const DIFFERENT: &str = "different-defaults";
 const UNKNOWN: &str = "unknown-defaults";
 
@@ -27,19 +31,81 @@ pub(super) fn unpublished(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId>
     others.filter(is_missing).collect()
 }
 
-/// Never returns. An open node that has always been alone publishes nothing.
-pub(super) async fn publish(broker: &Broker) {
-    let mut values = broker.effective.settings().shared_values();
-    let is_protected = broker.protection().is_worth_keeping();
-    if is_protected {
-        values.insert(PUBLISHED_AS.into(), broker.protection().to_text());
+/// The values of this start.
+struct Publication {
+    id: BrokerId,
+    values: Overrides,
+    /// A later start must be able to compare its values with them.
+    is_needed_alone: bool,
+}
+
+impl Publication {
+    fn of(broker: &Broker) -> Self {
+        let settings = broker.effective.settings();
+        let mut values = settings.shared_values();
+        let is_protected = broker.protection().is_worth_keeping();
+        if is_protected {
+            values.insert(PUBLISHED_AS.into(), broker.protection().to_text());
+        }
+        Self {
+            id: broker.id,
+            is_needed_alone: is_protected
+                || settings.keeps_more_than_defaults()
+                || values.contains_key(CORDONED_LOG_DIRS),
+            values,
+        }
     }
-    let is_due = |image: &MetadataImage| match image.defaults_of(broker.id) {
-        _ if image.broker(broker.id).is_none() => false,
-        Some((_, published)) => published.values != values,
-        None if values.contains_key(CORDONED_LOG_DIRS) => true,
-        None => is_protected || image.brokers().len() > 1 || !image.defaults().is_empty(),
-    };
+
+    fn is_due(&self, image: &MetadataImage) -> bool {
+        match image.defaults_of(self.id) {
+            _ if image.broker(self.id).is_none() => false,
+            Some((_, published)) => published.values != self.values,
+            None => {
+                self.is_needed_alone || image.brokers().len() > 1 || !image.defaults().is_empty()
+            }
+        }
+    }
+}
+
+impl Broker {
+    /// Fails if this node would delete data sooner, because a config of its last start is left out.
+    pub(crate) fn check_own_retention(&self) -> Result<(), String> {
+        let image = self.controller.image();
+        let Some((_, published)) = image.defaults_of(self.id) else {
+            return Ok(());
+        };
+        let settings = ClusterSettings::of(self.id, &self.effective.settings(), &image).settings;
+        let forgotten = settings.forgotten(&published.values);
+        if forgotten.is_empty() {
+            return Ok(());
+        }
+        let before = Vec::from_iter(forgotten.iter().map(|it| &*it.before));
+        let options = forgotten.iter().map(|it| format!(" --set {}", it.instead));
+        Err(format!(
+            "this node would delete data sooner than at its last start, which had {}\n \
+             = help: start it with its configuration (--config FILE)\n \
+             = help: to delete that data on purpose, start it once with{}",
+            before.join(" and "),
+            options.collect::<String>()
+        ))
+    }
+
+    /// Waits until the metadata has the protection and the retention of this start. If the node stopped before
+    /// that, the next start would compare itself with an earlier one.
+    pub async fn wait_for_published_defaults(&self) {
+        let own = Publication::of(self);
+        let is_published = |image: &MetadataImage| {
+            let is_first = image.defaults_of(self.id).is_none();
+            !own.is_due(image) || is_first && !own.is_needed_alone
+        };
+        let _ = timeout(PUBLISHING, self.metadata.wait_until(is_published)).await;
+    }
+}
+
+/// Never returns. A node that has always been alone publishes only what its next start needs.
+pub(super) async fn publish(broker: &Broker) {
+    let own = Publication::of(broker);
+    let (values, is_due) = (&own.values, |image: &MetadataImage| own.is_due(image));
     // The registration of this process. A later one belongs to a process that has replaced it.
     let epoch = broker.metadata.image().broker(broker.id).map(|it| it.epoch);
     loop {

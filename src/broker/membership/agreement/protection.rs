@@ -1,8 +1,5 @@
 //! Compares the protection of this node with what the nodes have published (decision 0028).
 
-use std::time::Duration;
-
-use tokio::time::timeout;
 use tracing::warn;
 
 use crate::Broker;
@@ -12,8 +9,6 @@ use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
 
 const LESS_SECURE: &str = "less-secure-node";
-/// Longest wait of a start. A controller with a full disk must not stop it.
-const PUBLISHING: Duration = Duration::from_secs(2);
 
 /// `None` if the node has published nothing yet. An open node publishes no protection.
 fn published(image: &MetadataImage, id: BrokerId) -> Option<Protection> {
@@ -59,15 +54,6 @@ impl Broker {
         objection(own, &others)?;
         // The file with the last start may be missing, for example in a backup.
         own.check_against_last_start(&published(&image, self.id).unwrap_or_default())
-    }
-
-    /// Waits until the metadata has the protection of this start. If the node stopped before that,
-    /// the next start would compare itself with an earlier one.
-    pub async fn wait_for_published_protection(&self) {
-        let own = Some(self.protection().clone()).filter(Protection::is_secured);
-        let is_published =
-            |image: &MetadataImage| published(image, self.id).filter(Protection::is_secured) == own;
-        let _ = timeout(PUBLISHING, self.metadata.wait_until(is_published)).await;
     }
 
     /// Fails if a joining node is more open than all members.

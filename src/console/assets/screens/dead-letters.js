@@ -17,7 +17,11 @@ import { SendBack, Skipped, isOpen, recordsOf, useCount } from "./redrive.js";
 
 const TOPIC_KEY = "errors.deadletterqueue.topic.name";
 
-const isCancelled = (letter) => letterHeader(letter, "message") === "Offset cancelled by an operator.";
+/** The states of the letters that a redrive leaves out, by their reasons. */
+const LEFT_OUT = new Map([
+  ["Offset cancelled by an operator.", "cancelled"],
+  ["Offset skipped by an operator.", "skipped"],
+]);
 
 function Letters({ group, topic }) {
   const [round, setRound] = useState(0);
@@ -53,8 +57,8 @@ function Letters({ group, topic }) {
     {
       title: "State",
       cell: (it) =>
-        isCancelled(it)
-          ? html`<${Badge}>cancelled<//>`
+        LEFT_OUT.has(letterHeader(it, "message"))
+          ? html`<${Badge}>${LEFT_OUT.get(letterHeader(it, "message"))}<//>`
           : totals && (isOpen(totals, it) ? html`<${Badge} tone="warn">waiting<//>` : html`<${Badge}>done<//>`),
     },
     !readOnly() && {
@@ -97,15 +101,6 @@ function Letters({ group, topic }) {
     ${confirmed && html`<${SendBack} group=${group} counted=${confirmed} mayForget=${confirmed.kept > 0 || sent?.kept > 0} onEnd=${onEnd} onClose=${() => setConfirmed()} />`}`;
 }
 
-/** The commands that give a group a dead-letter topic. */
-function setup(group) {
-  const topic = `dlq.${group.replace(/[^\w.-]/g, "-")}`.slice(0, 249);
-  return [
-    klamm("topic create", [topic], { config: "errors.deadletterqueue.group.enable=true" }),
-    klamm("config alter", [], { group, "add-config": `${TOPIC_KEY}=${topic}` }),
-  ];
-}
-
 export function DeadLetters({ group: { name, dead_letter_topic: topic, hides_settings } }) {
   if (topic)
     return html`<${Content} command=${klamm("share redrive", [name])}><${Letters} group=${name} topic=${topic} /><//>`;
@@ -113,7 +108,7 @@ export function DeadLetters({ group: { name, dead_letter_topic: topic, hides_set
     return html`<${Content}><${Empty} icon="lock" title="You may not see this">The name of the dead-letter topic needs the right DESCRIBE_CONFIGS on group ${visible(name)}.<//><//>`;
   }
   return html`<${Content} command=${klamm("config describe", [TOPIC_KEY], { group: name })}>
-    <${Empty} icon="queues" title="No dead-letter topic">The group skips the messages that it gives up. These commands make it keep them:<//>
-    <${Card}><pre class="code">${setup(name).join("\n")}</pre><//>
+    <${Empty} icon="queues" title="No dead-letter topic">The group skips the messages that it gives up, because its ${TOPIC_KEY} is empty. This command makes it keep them:<//>
+    <${Card}><pre class="code">${klamm("config alter", [], { group: name, "delete-config": TOPIC_KEY })}</pre><//>
   <//>`;
 }

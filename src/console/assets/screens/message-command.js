@@ -118,7 +118,7 @@ export function commandFor(topic, feed, offline, isLive) {
     ...selected,
     ...placed,
     decode: mayHaveSchemas || messages.flatMap(dataOf).some((it) => it.schema && !it.problem),
-    "isolation-level": !query.uncommitted && "read-committed",
+    "isolation-level": query.uncommitted && "read-uncommitted",
   });
   const differences = [
     ...ofSelection,

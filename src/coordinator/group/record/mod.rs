@@ -1,5 +1,5 @@
 //! The records of `__consumer_offsets`, byte for byte as Kafka writes them
-//! (`group-coordinator/…/common/message/*.json`). Pure.
+//! (`group-coordinator/…/common/message/*.json`), and one of klamm's own in [`start`]. Pure.
 //!
 //! A key begins with its type, and a value with its version, both as i16. Invariant:
 //! `decode(encode(record)) = record`. Decoding copies its bytes, so no record keeps the buffer in
@@ -10,6 +10,7 @@ pub mod consumer;
 pub mod member;
 pub mod offset;
 pub mod share;
+pub mod start;
 pub mod stored;
 pub mod streams;
 
@@ -20,6 +21,7 @@ use self::classic::{GroupMetadataValue, MemberMetadata};
 use self::consumer::ConsumerRecord;
 use self::offset::{OffsetCommitKey, OffsetCommitValue};
 use self::share::Share;
+use self::start::{StartRecord, TopicStart};
 use self::stored::{Schema, StoredRecord};
 use self::streams::Streams;
 use crate::shard::{At, Undecodable};
@@ -46,6 +48,7 @@ pub enum Record {
     Consumer(Box<ConsumerRecord>),
     Share(Box<StoredRecord<Share>>),
     Streams(Box<StoredRecord<Streams>>),
+    Start(Box<StartRecord>),
 }
 
 impl Record {
@@ -58,6 +61,14 @@ impl Record {
             },
             value: None,
         }
+    }
+
+    pub fn start(group: &StrBytes, topic: &StrBytes, value: Option<TopicStart>) -> Self {
+        Record::Start(Box::new(StartRecord {
+            group: owned(group),
+            topic: owned(topic),
+            value,
+        }))
     }
 
     pub fn group_tombstone(group: &StrBytes) -> Self {
@@ -77,7 +88,7 @@ impl Record {
                     + text(&key.topic)
                     + value.as_ref().map_or(0, |value| 49 + text(&value.metadata))
             }
-            Record::Consumer(_) | Record::Share(_) | Record::Streams(_) => {
+            Record::Consumer(_) | Record::Share(_) | Record::Streams(_) | Record::Start(_) => {
                 let (key, value) = self.encode();
                 key.len() + value.map_or(0, |value| value.len())
             }
@@ -113,6 +124,7 @@ impl Record {
             Record::Consumer(record) => record.encode(),
             Record::Share(record) => record.encode(),
             Record::Streams(record) => record.encode(),
+            Record::Start(record) => record.encode(),
         }
     }
 
@@ -138,6 +150,9 @@ impl Record {
                         .transpose()?
                         .map(Box::new),
                 })
+            }
+            start::TYPE => {
+                StartRecord::decode(&mut key, value).map(|it| Record::Start(Box::new(it)))
             }
             kind if Share::TYPES.contains(&kind) => {
                 StoredRecord::decode(kind, &mut key, value).map(|it| Record::Share(Box::new(it)))

@@ -21,12 +21,13 @@ use super::group::Group;
 use crate::group::classic::{ClassicGroup, State};
 use crate::group::record::offset::{OffsetCommitKey, OffsetCommitValue};
 use crate::group::record::{Record, STRING_MAX, fits, owned};
-use crate::group::request::Sender;
+use crate::group::request::{CommitOutcome, Sender};
 use crate::group::streams::tasks::Role;
 use crate::shard::{At, Effects, Producer, RequestId, Write};
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{NO_TIMESTAMP, TopicId};
+use klamm_protocol::conditional_commit::{CHANGED_MEANWHILE, EXPECTED_TAG, expectation};
 use klamm_storage::producer_state::VerificationGuard;
 
 /// From this version on, an unknown group has its own error code. Earlier versions report an
@@ -231,7 +232,10 @@ impl GroupShard {
             None => Err(ErrorCode::IllegalGeneration),
         };
         if let Err(error) = validated {
-            return Effects::reply(id, refuse_commit(request, error).into());
+            return Effects::reply(
+                id,
+                CommitOutcome::refused(refuse_commit(request, error)).into(),
+            );
         }
         let has_expiry = request.retention_time_ms != DEFAULT_RETENTION;
         let expire_timestamp = if has_expiry {
@@ -252,7 +256,10 @@ impl GroupShard {
                     expire_timestamp,
                     is_copied,
                 };
-                let record = if !is_copied {
+                let expected = partition.unknown_tagged_fields.get(&EXPECTED_TAG);
+                let record = if expected.is_some_and(|it| !self.replaces(group_id, &commit, it)) {
+                    Err(CHANGED_MEANWHILE)
+                } else if !is_copied {
                     commit.to_record(
                         at,
                         group_id,
@@ -278,15 +285,26 @@ impl GroupShard {
         if !fits(at, records.iter()) {
             return Effects::reply(
                 id,
-                refuse_commit(request, ErrorCode::InvalidCommitOffsetSize).into(),
+                CommitOutcome::refused(refuse_commit(request, ErrorCode::InvalidCommitOffsetSize))
+                    .into(),
             );
         }
+        let first_in = self.without_start(&records);
         self.commits_keep_alive(at, group_id, committer.member_id);
         self.schedule_expiry_of_commit(at, expire_timestamp);
         Effects {
             write: Write::Records(records),
-            replies: vec![(id, response.into())],
+            replies: vec![(id, CommitOutcome { response, first_in }.into())],
         }
+    }
+
+    /// Whether the commit would replace the offset that its sender expects, or repeats one that has done so.
+    fn replaces(&self, group: &StrBytes, commit: &Commit<'_>, expected: &[u8]) -> bool {
+        let stored = (self.offsets.committed()).get(group, commit.topic, commit.partition);
+        let stored = stored.filter(|it| self.counts_for(it, commit.topic_id));
+        let stored = stored.map(|it| (it.value.offset, it.value.metadata.as_str()));
+        let new = (commit.offset, commit.metadata.map_or("", |it| it.as_str()));
+        stored == Some(new) || expectation(stored) == expected
     }
 
     /// Whether a client has committed for the partition. A link must not replace that.
@@ -346,7 +364,10 @@ impl GroupShard {
             if is_new && version < TRANSACTIONAL_ERRORS_SINCE {
                 error = ErrorCode::IllegalGeneration;
             }
-            return Effects::reply(id, refuse_transactional_commit(request, error).into());
+            return Effects::reply(
+                id,
+                CommitOutcome::refused(refuse_transactional_commit(request, error)).into(),
+            );
         }
         let mut records = Vec::new();
         let topics = request.topics.iter().map(|topic| {
@@ -379,9 +400,14 @@ impl GroupShard {
         if !fits(at, records.iter()) {
             return Effects::reply(
                 id,
-                refuse_transactional_commit(request, ErrorCode::InvalidCommitOffsetSize).into(),
+                CommitOutcome::refused(refuse_transactional_commit(
+                    request,
+                    ErrorCode::InvalidCommitOffsetSize,
+                ))
+                .into(),
             );
         }
+        let first_in = self.without_start(&records);
         self.schedule_expiry_check(at);
         let producer = Producer {
             id: request.producer_id.0,
@@ -393,7 +419,7 @@ impl GroupShard {
                 records,
                 guard,
             },
-            replies: vec![(id, response.into())],
+            replies: vec![(id, CommitOutcome { response, first_in }.into())],
         }
     }
 }

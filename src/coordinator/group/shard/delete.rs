@@ -1,6 +1,6 @@
 //! Deletes offsets and groups: on OffsetDelete, on DeleteGroups, and when topics are deleted. Pure.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::offset_delete_response::{
@@ -52,7 +52,8 @@ impl GroupShard {
         let mut records = Vec::new();
         let mut event = Event::new(Kind::OffsetsDeleted, "The committed offsets were deleted.");
         // A request may repeat topics and partitions.
-        let (mut subscribed, mut deleted) = (HashMap::new(), HashSet::new());
+        let mut subscribed = HashMap::new();
+        let mut deleted = BTreeMap::<&StrBytes, BTreeSet<i32>>::new();
         let topics = request.topics.iter().map(|topic| {
             let name = &topic.name.0;
             let is_subscribed = *subscribed
@@ -66,7 +67,7 @@ impl GroupShard {
                     .get(group_id, name, partition)
                     .is_some()
                     || self.offsets.is_pending(group_id, name, partition);
-                if exists && !is_subscribed && deleted.insert((name, partition)) {
+                if !is_subscribed && deleted.entry(name).or_default().insert(partition) && exists {
                     records.push(Record::offset_tombstone(group_id, name, partition));
                     event.topics.add(name, Some(partition));
                 }
@@ -84,7 +85,11 @@ impl GroupShard {
                 .with_partitions(partitions.collect())
         });
         let response = OffsetDeleteResponse::default().with_topics(topics.collect());
-        if !records.is_empty() {
+        let has_offsets = !records.is_empty();
+        for (topic, partitions) in &deleted {
+            records.extend(self.start_without(at, group_id, topic, partitions));
+        }
+        if has_offsets {
             self.events.push(event.group(group_id).by(by));
         }
         // A group that loses its last offset may be removed, too.
@@ -109,8 +114,7 @@ impl GroupShard {
                 // The handler deletes that state, and asks again.
                 Some(Group::Share(group)) if group.has_state() => Some(ErrorCode::NonEmptyGroup),
                 Some(group) => {
-                    self.delete_all_offsets(group_id, &mut records);
-                    records.extend(group.tombstones(group_id));
+                    self.delete_group(group_id, group, &mut records);
                     tracing::info!(group = %group_id, "deleted");
                     let event = Event::new(Kind::GroupDeleted, deletion_message(group));
                     self.events.push(event.group(group_id).by(by.clone()));
@@ -126,6 +130,12 @@ impl GroupShard {
             write: Write::Records(records),
             replies: vec![(id, results.into())],
         }
+    }
+
+    pub(super) fn delete_group(&self, id: &StrBytes, group: &Group, records: &mut Vec<Record>) {
+        records.extend(self.start_tombstones(id, |_, _| true));
+        self.delete_all_offsets(id, records);
+        records.extend(group.tombstones(id));
     }
 
     fn delete_all_offsets(&self, group: &StrBytes, records: &mut Vec<Record>) {
@@ -174,7 +184,10 @@ impl GroupShard {
             committed.filter(|(_, topic, _, committed)| is_gone(topic, committed.value.topic_id));
         let tombstones = gone
             .map(|(group, topic, partition, _)| Record::offset_tombstone(group, topic, partition));
-        let records: Vec<_> = tombstones.collect();
+        let mut records: Vec<_> = tombstones.collect();
+        for group in self.groups.keys() {
+            records.extend(self.start_tombstones(group, is_gone));
+        }
         let mut removed = RemovedPositions::new();
         for (group, topic, partition, committed) in self.offsets.committed().iter() {
             if !is_gone(topic, committed.value.topic_id) {

@@ -19,6 +19,7 @@ use super::GroupShard;
 use super::group::Group;
 use crate::group::classic::State;
 use crate::group::config::GroupConfig;
+use crate::group::is_progress_group;
 use crate::group::offsets::Committed;
 use crate::group::record::Record;
 use crate::group::request::GroupResponse;
@@ -26,9 +27,8 @@ use crate::group::timer::Timer;
 use crate::shard::{At, Effects, RequestId, Write};
 use klamm_base::ids::{NO_TIMESTAMP, TimestampMs};
 
-/// Prefixes of the groups in which `klamm share redrive` and `klamm topic copy` store their progress.
-/// Earlier releases committed it without a retention of its own (decision 0026).
-pub(super) const PROGRESS_GROUPS: [&str; 2] = ["klamm-redrive-", "klamm-copy-to-"];
+/// If the clock was set back for a while, later timestamps would stop the checks.
+const LONGEST_PAUSE_MS: i64 = 86_400_000;
 
 /// When the retention of a group's offsets starts.
 enum RetentionFrom {
@@ -69,8 +69,10 @@ fn expires_at(from: &RetentionFrom, committed: &Committed, retention_ms: i64) ->
 }
 
 /// The result of checking one group.
-struct Found {
+struct Found<'a> {
     is_all_gone: bool,
+    /// The topics that have lost all their offsets.
+    expired: Vec<&'a StrBytes>,
     /// When to check again; never before the next interval.
     next: Option<TimestampMs>,
 }
@@ -94,10 +96,12 @@ impl GroupShard {
                 continue;
             }
             let found = self.expire_offsets(at, id, group, &mut records);
-            let has_pending_members =
-                matches!(group, Group::Classic(group) if group.has_pending_members());
+            let has_pending_members = group.has_pending_members();
             if found.is_all_gone && group.is_empty() && !has_pending_members {
+                records.extend(self.start_tombstones(id, |_, _| true));
                 records.extend(group.tombstones(id));
+            } else {
+                records.extend(self.start_tombstones(id, |it, _| found.expired.contains(&it)));
             }
             let again = if found.is_all_gone && has_pending_members {
                 Some(at.wall_ms)
@@ -124,20 +128,22 @@ impl GroupShard {
         id: &StrBytes,
         group: &Group,
         records: &mut Vec<Record>,
-    ) -> Found {
+    ) -> Found<'_> {
         let is_pending = self.offsets.is_group_pending(id);
         let Some(topics) = self.offsets.committed().group(id) else {
             return Found {
                 is_all_gone: !is_pending,
+                expired: Vec::new(),
                 next: is_pending.then_some(at.wall_ms),
             };
         };
-        let from = match PROGRESS_GROUPS.iter().any(|prefix| id.starts_with(prefix)) {
+        let from = match is_progress_group(id) {
             true => RetentionFrom::Never,
             false => retention_from(group),
         };
         let mut found = Found {
             is_all_gone: !is_pending,
+            expired: Vec::new(),
             next: is_pending.then_some(at.wall_ms),
         };
         for (topic, partitions) in topics {
@@ -145,6 +151,7 @@ impl GroupShard {
                 found.is_all_gone = false;
                 continue;
             }
+            let before = records.len();
             for (partition, committed) in partitions {
                 let expires_at = expires_at(&from, committed, self.config.offsets_retention_ms());
                 if expires_at <= at.wall_ms && !self.offsets.is_pending(id, topic, *partition) {
@@ -153,6 +160,9 @@ impl GroupShard {
                     found.is_all_gone = false;
                     found.next = Some(found.next.map_or(expires_at, |next| next.min(expires_at)));
                 }
+            }
+            if records.len() - before == partitions.len() {
+                found.expired.push(topic);
             }
         }
         found
@@ -181,8 +191,8 @@ impl GroupShard {
     fn schedule_expiry_at(&mut self, at: &At, wall_ms: TimestampMs) {
         let delay_ms = wall_ms
             .saturating_sub(at.wall_ms)
-            // If the clock was set back for a while, later timestamps would stop the checks.
             .min(self.config.offsets_retention_ms())
+            .min(LONGEST_PAUSE_MS)
             .max(self.config.group.offsets_retention_check_interval_ms);
         self.timers.schedule_no_later(
             Timer::Expiry,

@@ -1,34 +1,113 @@
 //! Collects the [facts](crate::group::facts) about the groups of a shard. Pure.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use kafka_protocol::protocol::StrBytes;
 
-use super::expiry::PROGRESS_GROUPS;
 use super::group::Group;
 use super::{GroupShard, assignments};
 use crate::group::facts::{
-    GroupFacts, Inquiry, Position, Readers, TopicPositions, add_uncommitted,
+    Census, GroupFacts, Inquiry, Position, Readers, ReadersInquiry, TopicPositions, add_uncommitted,
 };
+use crate::group::is_progress_group;
+use crate::group::record::owned;
 use crate::group::share::group::ShareGroup;
 use crate::shard::At;
+use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::groups::GroupState;
 
+/// A group without members is in use for this time after its last commit.
+const IN_USE_MS: i64 = 3_600_000;
+/// A census has this many further groups of each shard.
+const IDLE_GROUPS_MAX: usize = 100;
+/// Retention waits for a group for this time after its last member or commit. That covers a monthly job.
+const AWAITED_MS: i64 = 35 * 86_400_000;
+
 impl GroupShard {
-    pub(super) fn facts(&self, at: &At, inquiry: &Inquiry) -> Vec<GroupFacts> {
-        let facts = |(id, group)| self.facts_of(at, inquiry, id, group);
-        match &inquiry.group {
-            Some(id) => Vec::from_iter(self.groups.get_key_value(id).map(facts)),
-            None => self.groups.iter().map(facts).collect(),
+    pub(super) fn facts(&self, at: &At, inquiry: &Inquiry) -> Census {
+        let mut census = Census::default();
+        let mut add = |id, group| census.groups.push(self.facts_of(at, inquiry, id, group));
+        if let Some(id) = &inquiry.group {
+            (self.groups.get_key_value(id).into_iter()).for_each(|(id, group)| add(id, group));
+            return census;
         }
+        let mut idle = Vec::new();
+        for (id, group) in &self.groups {
+            match self.idle_since(id, group) {
+                Some(since) if at.wall_ms - since > IN_USE_MS => idle.push((since, id, group)),
+                _ => add(id, group),
+            }
+        }
+        if idle.len() > IDLE_GROUPS_MAX {
+            idle.select_nth_unstable_by_key(IDLE_GROUPS_MAX, |(since, ..)| Reverse(*since));
+        }
+        let mut idle = idle.into_iter();
+        (idle.by_ref().take(IDLE_GROUPS_MAX)).for_each(|(_, id, group)| add(id, group));
+        for (_, id, _) in idle {
+            let topics = self.offsets.committed().group(id).into_iter().flatten();
+            census.left_out.groups += 1;
+            census.left_out.offsets += topics.map(|(_, it)| it.len()).sum::<usize>();
+        }
+        census
+    }
+
+    /// Includes every share group that retention waits for, because its dead letters may be in these partitions.
+    pub(super) fn readers(&self, at: &At, inquiry: &ReadersInquiry) -> Census {
+        let metadata = &*inquiry.metadata;
+        let is_recent = |time: TimestampMs| at.wall_ms - time <= AWAITED_MS;
+        let is_asked = |id: TopicId| inquiry.partitions.contains_key(&id);
+        let groups = self.groups.iter().filter_map(|(id, group)| {
+            let is_awaited = self.idle_since(id, group).is_none_or(is_recent);
+            let mut topics = match group {
+                Group::Share(group) => share_positions(group, metadata),
+                _ => self.committed_positions(id, metadata, true, is_asked),
+            };
+            topics.retain(|topic| is_asked(topic.id));
+            if topics.is_empty() && !(is_awaited && matches!(group, Group::Share(_))) {
+                return None;
+            }
+            let subscribed = group.subscribed_topics();
+            for topic in &mut topics {
+                let asked = &inquiry.partitions[&topic.id];
+                topic.positions.retain(|it| asked.contains(&it.partition));
+                // The offsets of a topic that the group no longer reads never expire.
+                let name = owned(&topic.name);
+                let has_moved_on = !subscribed.is_empty()
+                    && !subscribed.contains(&name)
+                    && self.last_commit(id, &name).is_some_and(|it| !is_recent(it));
+                topic.is_wanted = is_awaited && !has_moved_on;
+            }
+            Some(GroupFacts {
+                id: id.as_str().into(),
+                state: state_of(group),
+                members: group.members().len(),
+                readers: readers(id, group, false),
+                is_inherited: false,
+                is_restarting: false,
+                clients: Vec::new(),
+                topics,
+                subscribed: Vec::new(),
+                findings: Vec::new(),
+            })
+        });
+        Census {
+            groups: groups.collect(),
+            ..Census::default()
+        }
+    }
+
+    fn last_commit(&self, id: &StrBytes, topic: &StrBytes) -> Option<TimestampMs> {
+        let partitions = self.offsets.committed().group(id)?.get(topic)?;
+        (partitions.values().map(|it| it.value.commit_timestamp)).max()
     }
 
     fn facts_of(&self, at: &At, inquiry: &Inquiry, id: &StrBytes, group: &Group) -> GroupFacts {
         let metadata = &*inquiry.metadata;
         let mut topics = match group {
             Group::Share(group) => share_positions(group, metadata),
-            _ => self.committed_positions(id, metadata),
+            _ => self.committed_positions(id, metadata, self.lists_starts(id), |_| true),
         };
         let subscribed = group.subscribed_topics();
         let commits = !matches!(group, Group::Share(_));
@@ -38,18 +117,13 @@ impl GroupShard {
                 add_uncommitted(&mut topics, topic.id, &topic.name, partitions);
             }
         }
-        let is_of_command = PROGRESS_GROUPS.iter().any(|prefix| id.starts_with(prefix));
+        let is_of_command = is_progress_group(id);
         let names = Vec::from_iter(subscribed.iter().map(|name| name.as_str()));
         for topic in &mut topics {
             let is_read = names.is_empty() || names.binary_search(&&*topic.name).is_ok();
             topic.is_wanted &= is_read && !is_of_command;
         }
-        let state = match group.state_name() {
-            "Empty" => GroupState::Empty,
-            "Stable" => GroupState::Stable,
-            "CompletingRebalance" | "Reconciling" => GroupState::CompletingRebalance,
-            _ => GroupState::PreparingRebalance,
-        };
+        let state = state_of(group);
         let mut findings = Vec::new();
         let mut clients = BTreeSet::new();
         if inquiry.wants_findings {
@@ -75,19 +149,29 @@ impl GroupShard {
         }
     }
 
-    fn committed_positions(&self, id: &StrBytes, metadata: &MetadataImage) -> Vec<TopicPositions> {
+    fn committed_positions(
+        &self,
+        id: &StrBytes,
+        metadata: &MetadataImage,
+        with_starts: bool,
+        is_asked: impl Fn(TopicId) -> bool,
+    ) -> Vec<TopicPositions> {
         let topics = self.offsets.committed().group(id).into_iter().flatten();
         let topics = topics.filter_map(|(name, partitions)| {
-            let topic = metadata.topic(name)?;
+            let topic = metadata.topic(name).filter(|it| is_asked(it.id))?;
             let valid = partitions
                 .iter()
                 .filter(|(_, it)| it.value.offset >= 0 && self.counts_for(it, topic.id));
+            let committed = valid.map(|(partition, it)| (*partition, it.value.offset));
+            let starts = with_starts.then(|| self.starts_in(id, name, topic));
             let mut positions = Vec::with_capacity(partitions.len());
-            positions.extend(valid.map(|(partition, committed)| Position {
-                partition: *partition,
-                offset: Some(committed.value.offset),
+            let all = committed.chain(starts.into_iter().flatten());
+            positions.extend(all.map(|(partition, offset)| Position {
+                partition,
+                offset: Some(offset),
                 ..Position::default()
             }));
+            positions.sort_unstable_by_key(|it| it.partition);
             Some(TopicPositions {
                 id: topic.id,
                 name: topic.name.clone(),
@@ -96,6 +180,15 @@ impl GroupShard {
             })
         });
         topics.collect()
+    }
+}
+
+fn state_of(group: &Group) -> GroupState {
+    match group.state_name() {
+        "Empty" => GroupState::Empty,
+        "Stable" => GroupState::Stable,
+        "CompletingRebalance" | "Reconciling" => GroupState::CompletingRebalance,
+        _ => GroupState::PreparingRebalance,
     }
 }
 

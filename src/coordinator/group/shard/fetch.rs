@@ -15,6 +15,7 @@ use super::GroupShard;
 use super::group::Group;
 use crate::group::offsets::{Committed, same_topic};
 use klamm_base::ErrorCode;
+use klamm_base::metadata::MetadataImage;
 
 /// The result for a partition without a committed offset.
 pub fn no_offset(partition: i32, error: Option<ErrorCode>) -> OffsetFetchResponsePartitions {
@@ -68,6 +69,7 @@ impl GroupShard {
         &self,
         request: &OffsetFetchRequestGroup,
         require_stable: bool,
+        metadata: &MetadataImage,
     ) -> OffsetFetchResponseGroup {
         let group = &request.group_id.0;
         if let Err(error) = validate(self.groups.get(group), request) {
@@ -86,7 +88,11 @@ impl GroupShard {
                     return no_offset(partition, Some(ErrorCode::UnstableOffsetCommit));
                 }
                 match committed.filter(|committed| self.counts_for(committed, topic_id)) {
-                    None => no_offset(partition, None),
+                    None => {
+                        let start = self.valid_start(group, topic, topic_id);
+                        let offset = start.and_then(|start| start.offset(partition));
+                        no_offset(partition, None).with_committed_offset(offset.unwrap_or(-1))
+                    }
                     Some(committed @ Committed { value, .. }) => {
                         OffsetFetchResponsePartitions::default()
                             .with_partition_index(partition)
@@ -123,9 +129,15 @@ impl GroupShard {
                     let partitions = offsets
                         .iter()
                         .map(|(p, committed)| partition(topic, Uuid::nil(), *p, Some(committed)));
+                    let image = metadata.topic(topic).filter(|_| self.lists_starts(group));
+                    let starts = image
+                        .into_iter()
+                        .flat_map(|it| self.starts_in(group, topic, it));
+                    let starts = starts.filter(|(p, _)| !offsets.contains_key(p));
+                    let starts = starts.map(|(p, _)| partition(topic, Uuid::nil(), p, None));
                     OffsetFetchResponseTopics::default()
                         .with_name(topic.clone().into())
-                        .with_partitions(partitions.collect())
+                        .with_partitions(partitions.chain(starts).collect())
                 })
                 .collect(),
         };

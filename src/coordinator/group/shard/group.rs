@@ -35,6 +35,11 @@ impl Group {
         }
     }
 
+    /// Whether clients have got a member id, and are about to join.
+    pub fn has_pending_members(&self) -> bool {
+        matches!(self, Group::Classic(group) if group.has_pending_members())
+    }
+
     pub fn state_name(&self) -> &'static str {
         match self {
             Group::Classic(group) => group.state().name(),

@@ -17,6 +17,7 @@ mod expiry;
 mod facts;
 pub mod fetch;
 pub mod group;
+mod idle;
 mod late_members;
 mod membership;
 mod rebalances;
@@ -24,6 +25,7 @@ mod resets;
 mod restores;
 mod sessions;
 mod share;
+mod starts;
 mod stored;
 mod streams;
 
@@ -54,7 +56,7 @@ use crate::shard::{
 };
 use crate::timers::Timers;
 use klamm_base::events::Event;
-use klamm_base::ids::ProducerId;
+use klamm_base::ids::{ProducerId, TimestampMs};
 use klamm_base::time::{ExpiryClock, Mono};
 
 /// The results of a decision about classic groups.
@@ -107,6 +109,9 @@ pub struct GroupShard {
     set_by_tool: BTreeSet<StrBytes>,
     /// The groups that existed when the shard was loaded.
     inherited: BTreeSet<StrBytes>,
+    /// The time of the last record of each group. The last member writes one when it leaves.
+    last_active: BTreeMap<StrBytes, TimestampMs>,
+    grown_by: usize,
 }
 
 impl GroupShard {
@@ -121,6 +126,8 @@ impl GroupShard {
             churn: Churn::default(),
             set_by_tool: BTreeSet::new(),
             inherited: BTreeSet::new(),
+            last_active: BTreeMap::new(),
+            grown_by: 0,
         }
     }
 
@@ -204,11 +211,20 @@ impl GroupShard {
         }
     }
 
+    /// A commit without a membership creates a simple group, which has only offsets.
+    fn replay_commit_of(&mut self, id: &StrBytes, time: TimestampMs) {
+        if self.note_activity(id, time) {
+            let new = || Group::Classic(ClassicGroup::new(id.clone(), None).into());
+            self.groups.entry(id.clone()).or_insert_with(new);
+        }
+    }
+
     fn remove_group(&mut self, id: &StrBytes) {
         self.groups.remove(id);
         self.churn.forget(id);
         self.set_by_tool.remove(id);
         self.inherited.remove(id);
+        self.last_active.remove(id);
         self.timers.cancel(&Timer::Join(id.clone()));
         self.timers.cancel(&Timer::Sync(id.clone()));
     }
@@ -230,14 +246,16 @@ impl Shard for GroupShard {
     fn replay(&mut self, position: Position, record: Record) {
         match record {
             Record::OffsetCommit { key, value } => {
-                if value.is_some() && !self.groups.contains_key(&key.group) {
-                    // A commit without a membership creates a simple group, which has only offsets.
-                    self.groups.insert(
-                        key.group.clone(),
-                        Group::Classic(ClassicGroup::new(key.group.clone(), None).into()),
-                    );
+                if let Some(value) = &value {
+                    self.replay_commit_of(&key.group, value.commit_timestamp);
                 }
-                self.offsets.replay(position, key, value);
+                self.grown_by += self.offsets.replay(position, key, value);
+            }
+            Record::Start(record) => {
+                if record.value.is_some() {
+                    self.replay_commit_of(&record.group, position.timestamp);
+                }
+                self.grown_by += self.offsets.replay_start(*record);
             }
             Record::GroupMetadata { group, value: None } => {
                 if let Some(Group::Classic(_)) = self.groups.get(&group) {
@@ -253,11 +271,21 @@ impl Shard for GroupShard {
                 {
                     group.set_stored(value);
                 }
+                self.note_activity(&group, position.timestamp);
             }
-            Record::Consumer(record) => self.replay_consumer(*record),
-            Record::Share(record) => self.replay_stored(*record),
-            Record::Streams(record) => self.replay_stored(*record),
+            Record::Consumer(record) => {
+                if !record.fact.is_tombstone() {
+                    self.note_activity(&record.group, position.timestamp);
+                }
+                self.replay_consumer(*record);
+            }
+            Record::Share(record) => self.replay_stored(*record, position.timestamp),
+            Record::Streams(record) => self.replay_stored(*record, position.timestamp),
         }
+    }
+
+    fn grown_by(&self) -> usize {
+        self.grown_by
     }
 
     fn replay_end_transaction(&mut self, producer_id: ProducerId, result: TransactionResult) {
@@ -312,6 +340,8 @@ impl Shard for GroupShard {
                 | GroupRequest::StreamsGroup(_)
                 | GroupRequest::List(_)
                 | GroupRequest::Facts(_)
+                | GroupRequest::Readers(_)
+                | GroupRequest::IdleGroups
         )
     }
 
@@ -387,7 +417,15 @@ impl Shard for GroupShard {
             GroupRequest::OffsetFetch {
                 request,
                 require_stable,
-            } => Effects::reply(id, self.fetch_offsets(&request, require_stable).into()),
+                metadata,
+            } => Effects::reply(
+                id,
+                self.fetch_offsets(&request, require_stable, &metadata)
+                    .into(),
+            ),
+            GroupRequest::StoreStarts { group, starts } => {
+                self.store_starts(at, id, &group, starts)
+            }
             GroupRequest::OffsetDelete(request, by) => self.delete_offsets(at, id, &request, by),
             GroupRequest::Describe { groups, version } => {
                 Effects::reply(id, self.describe(&groups, version).into())
@@ -395,6 +433,9 @@ impl Shard for GroupShard {
             GroupRequest::List(filter) => Effects::reply(id, self.list(&filter).into()),
             GroupRequest::Delete(groups, by) => self.delete_groups(id, &groups, &by),
             GroupRequest::Facts(inquiry) => Effects::reply(id, self.facts(at, &inquiry).into()),
+            GroupRequest::Readers(inquiry) => Effects::reply(id, self.readers(at, &inquiry).into()),
+            GroupRequest::IdleGroups => Effects::reply(id, self.idle_groups().into()),
+            GroupRequest::ExpireIdle(time) => self.expire_idle(id, time),
             GroupRequest::EndTransaction(end) => Effects {
                 write: Write::Marker(end),
                 replies: vec![(id, GroupResponse::Done(()))],

@@ -86,7 +86,7 @@ fn stored_epoch(record: &Record) -> Option<(&StrBytes, i32)> {
             stored::Fact::Group(Some(value)) => Some((&record.group, value.epoch)),
             _ => None,
         },
-        Record::OffsetCommit { .. } | Record::GroupMetadata { .. } => None,
+        Record::OffsetCommit { .. } | Record::GroupMetadata { .. } | Record::Start(_) => None,
     }
 }
 
@@ -106,6 +106,6 @@ fn stores_member(record: &Record) -> bool {
         Record::Consumer(record) => matches!(record.fact, consumer::Fact::Member(..)),
         Record::Share(record) => matches!(record.fact, stored::Fact::Member(..)),
         Record::Streams(record) => matches!(record.fact, stored::Fact::Member(..)),
-        Record::OffsetCommit { .. } | Record::GroupMetadata { .. } => false,
+        Record::OffsetCommit { .. } | Record::GroupMetadata { .. } | Record::Start(_) => false,
     }
 }

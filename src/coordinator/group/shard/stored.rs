@@ -9,6 +9,7 @@ use crate::group::record::{Record, owned};
 use crate::group::refusal::refuse;
 use crate::group::stored::StoredGroup;
 use crate::shard::At;
+use klamm_base::ids::TimestampMs;
 use klamm_base::{ApiError, ErrorCode};
 
 impl GroupShard {
@@ -60,10 +61,13 @@ impl GroupShard {
     }
 
     /// The first record of a group replaces a group that has only offsets.
-    pub(super) fn replay_stored<K: Variant>(&mut self, record: StoredRecord<K>) {
+    pub(super) fn replay_stored<K: Variant>(&mut self, record: StoredRecord<K>, time: TimestampMs) {
         let StoredRecord { group: id, fact } = record;
+        if !fact.is_tombstone() {
+            self.note_activity(&id, time);
+        }
         match self.groups.get_mut(&id).and_then(K::of) {
-            Some(_) if matches!(fact, Fact::Group(None)) => drop(self.groups.remove(&id)),
+            Some(_) if matches!(fact, Fact::Group(None)) => self.remove_group(&id),
             Some(group) => group.apply(fact),
             None if !fact.is_tombstone() => {
                 let mut group = StoredGroup::<K> {

@@ -25,6 +25,7 @@ mod share;
 mod story;
 mod streams;
 mod topics;
+mod unread;
 mod world;
 
 use bytes::Bytes;
@@ -34,10 +35,11 @@ use super::config::GroupConfig;
 use klamm_base::config::def::group::GroupCoordinatorConfig;
 use world::World;
 
-/// Runs a story and compares the responses.
+/// Runs a story with Kafka's retention of offsets, and compares the responses.
 #[track_caller]
 pub fn check(story: &str, expected: &str) {
-    check_with(GroupConfig::default(), story, expected);
+    let config = config_with(|it| it.offsets_retention_minutes = 7 * 24 * 60);
+    check_with(config, story, expected);
 }
 
 #[track_caller]

@@ -123,6 +123,15 @@ fn offsets_of_deleted_topics_are_deleted() {
 }
 
 #[test]
+fn offsets_do_not_expire_by_default() {
+    check_with(
+        GroupConfig::default(),
+        "commit - t0=5; wait 400d; restart; wait 400d; fetch all",
+        "-: ok; fetch: t0=5",
+    );
+}
+
+#[test]
 fn offsets_expire_when_the_group_has_been_empty_long_enough() {
     after_one(
         "commit a t0=5; leave a; wait 7d; fetch all; state; wait 10m; fetch all; state",
@@ -211,7 +220,7 @@ fn empty_groups_without_offsets_are_deleted() {
 #[test]
 fn progress_of_commands_does_not_expire() {
     for group in ["klamm-redrive-workers", "klamm-copy-to-backup"] {
-        let mut world = World::new(GroupConfig::default());
+        let mut world = World::new(config_with(|it| it.offsets_retention_minutes = 1));
         world.group = group.into();
         for line in ["commit - t0=5", "wait 30d", "fetch all"] {
             world.tell(line);

@@ -93,7 +93,7 @@ proptest! {
     /// log, and nothing remains at the end.
     #[test]
     fn random_histories_keep_the_guarantees(story in prop::collection::vec(line(), 1..60), max_size in select(vec![2, 3, i32::MAX])) {
-        let mut world = World::new(config_with(|it| it.group_max_size = max_size));
+        let mut world = World::new(config_with(|it| (it.group_max_size, it.offsets_retention_minutes) = (max_size, 10_080)));
         let mut before = None;
         for line in &story {
             world.tell(line);

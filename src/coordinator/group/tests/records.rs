@@ -40,9 +40,14 @@ fn log_written_by_kafka_is_loaded() {
             .collect(),
     );
     let mut shard = GroupShard::new(GroupConfig::default().into());
-    let loaded = load(&*log, &mut shard, &CancellationToken::new())
-        .unwrap()
-        .unwrap();
+    let loaded = load(
+        &*log,
+        &mut shard,
+        &CancellationToken::new(),
+        &Default::default(),
+    )
+    .unwrap()
+    .unwrap();
     assert_eq!(
         (loaded.next_offset, loaded.records, loaded.bytes),
         (36, 36, KAFKA.len() as u64)
@@ -510,7 +515,7 @@ proptest! {
         let mut world = super::world::World::new(GroupConfig::default());
         world.has_foreign_records = true;
         for record in log {
-            world.shard.replay(Position { offset: world.next_offset, transaction: None }, record);
+            world.shard.replay(Position { timestamp: 0, offset: world.next_offset, transaction: None }, record);
             world.next_offset += 1;
         }
         world.shard.loaded(&world.at());

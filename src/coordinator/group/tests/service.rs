@@ -101,7 +101,7 @@ fn fetch(group: &str, topic: &str) -> OffsetFetchRequestGroup {
 
 async fn committed(coordinator: &GroupCoordinator, group: &str, topic: &str) -> i64 {
     coordinator
-        .fetch_offsets(9, fetch(group, topic), false)
+        .fetch_offsets(9, fetch(group, topic), false, Arc::default())
         .await
         .topics[0]
         .partitions[0]
@@ -170,7 +170,13 @@ async fn member_joins_syncs_commits_and_leaves() {
         .with_generation_id_or_member_epoch(1)
         .with_member_id(joined.member_id.clone());
     assert_eq!(
-        coordinator.commit_offsets(9, by_member, None).await.topics[0].partitions[0].error_code,
+        coordinator
+            .commit_offsets(9, by_member, None)
+            .await
+            .response
+            .topics[0]
+            .partitions[0]
+            .error_code,
         0
     );
     assert_eq!(committed(&coordinator, "g", "t").await, 5);
@@ -276,7 +282,7 @@ async fn requests_are_validated_before_routing() {
         .commit_offsets(9, commit("", "t", 1), None)
         .await;
     assert_eq!(
-        response.topics[0].partitions[0].error_code,
+        response.response.topics[0].partitions[0].error_code,
         ErrorCode::NotCoordinator.code()
     );
 }
@@ -296,6 +302,7 @@ async fn non_leader_returns_not_coordinator() {
         coordinator
             .commit_offsets(9, commit("g", "t", 1), None)
             .await
+            .response
             .topics[0]
             .partitions[0]
             .error_code,
@@ -303,12 +310,14 @@ async fn non_leader_returns_not_coordinator() {
     );
     assert_eq!(
         coordinator
-            .fetch_offsets(9, fetch("g", "t"), false)
+            .fetch_offsets(9, fetch("g", "t"), false, Arc::default())
             .await
             .error_code,
         code
     );
-    let before_groups_had_errors = coordinator.fetch_offsets(1, fetch("g", "t"), false).await;
+    let before_groups_had_errors = coordinator
+        .fetch_offsets(1, fetch("g", "t"), false, Arc::default())
+        .await;
     assert_eq!(
         (
             before_groups_had_errors.error_code,
@@ -423,7 +432,7 @@ async fn a_shard_follows_the_leadership_of_its_partition() {
     coordinator.on_resigned(partition, None);
     assert_eq!(
         coordinator
-            .fetch_offsets(9, fetch("g", "t"), true)
+            .fetch_offsets(9, fetch("g", "t"), true, Arc::default())
             .await
             .error_code,
         ErrorCode::NotCoordinator.code()
@@ -453,7 +462,7 @@ async fn heartbeats_succeed_while_the_group_is_loading() {
     );
     assert_eq!(
         coordinator
-            .fetch_offsets(9, fetch("g", "t"), false)
+            .fetch_offsets(9, fetch("g", "t"), false, Arc::default())
             .await
             .error_code,
         code
@@ -475,7 +484,7 @@ async fn heartbeats_succeed_while_the_group_is_loading() {
         .await;
     assert_eq!(
         coordinator
-            .fetch_offsets(9, fetch("g", "t"), false)
+            .fetch_offsets(9, fetch("g", "t"), false, Arc::default())
             .await
             .error_code,
         code
@@ -552,7 +561,7 @@ async fn reloaded_shard_uses_the_current_settings() {
         .commit_offsets(9, commit("g", "t", 1), None)
         .await;
     assert_eq!(
-        response.topics[0].partitions[0].error_code,
+        response.response.topics[0].partitions[0].error_code,
         ErrorCode::NotCoordinator.code()
     );
     loaded_again(&coordinator).await;
@@ -591,7 +600,7 @@ async fn errors_are_translated_for_clients() {
             .commit_offsets(9, commit("g", "t", 1), None)
             .await;
         assert_eq!(
-            response.topics[0].partitions[0].error_code,
+            response.response.topics[0].partitions[0].error_code,
             told.code(),
             "{of_the_log:?}"
         );
@@ -610,7 +619,7 @@ async fn errors_are_translated_for_clients() {
         .commit_transactional_offsets(5, request, HashMap::new(), None)
         .await;
     assert_eq!(
-        response.topics[0].partitions[0].error_code,
+        response.response.topics[0].partitions[0].error_code,
         ErrorCode::InvalidProducerEpoch.code()
     );
 }
@@ -644,7 +653,7 @@ async fn transactional_offsets_do_not_apply_to_a_recreated_topic() {
     let response = coordinator
         .commit_transactional_offsets(5, request, ids, None)
         .await;
-    assert_eq!(response.topics[0].partitions[0].error_code, 0);
+    assert_eq!(response.response.topics[0].partitions[0].error_code, 0);
     let end = EndOfTransaction {
         producer,
         coordinator_epoch: 0,
@@ -658,7 +667,9 @@ async fn transactional_offsets_do_not_apply_to_a_recreated_topic() {
         Ok(())
     );
     for (id, offset) in [(1, 5), (2, -1)] {
-        let fetched = coordinator.fetch_offsets(10, of_topic(id), false).await;
+        let fetched = coordinator
+            .fetch_offsets(10, of_topic(id), false, Arc::default())
+            .await;
         assert_eq!(
             fetched.topics[0].partitions[0].committed_offset, offset,
             "{id}"
@@ -669,7 +680,7 @@ async fn transactional_offsets_do_not_apply_to_a_recreated_topic() {
 /// Waits until the shard of group `g` serves requests again.
 async fn loaded_again(coordinator: &GroupCoordinator) {
     while coordinator
-        .fetch_offsets(9, fetch("g", "t"), false)
+        .fetch_offsets(9, fetch("g", "t"), false, Arc::default())
         .await
         .error_code
         != 0
@@ -685,7 +696,7 @@ async fn commits_of_one_connection_are_decided_in_order() {
         .map(|offset| coordinator.commit_offsets(9, commit("g", "t", offset), None))
         .collect();
     for answer in answers.into_iter().rev() {
-        assert_eq!(answer.await.topics[0].partitions[0].error_code, 0);
+        assert_eq!(answer.await.response.topics[0].partitions[0].error_code, 0);
     }
     assert_eq!(committed(&coordinator, "g", "t").await, 2999);
 }

@@ -300,6 +300,7 @@ impl World {
             GroupRequest::OffsetFetch {
                 request,
                 require_stable: args.contains(&"stable"),
+                metadata: self.metadata.clone(),
             },
         );
     }

@@ -12,7 +12,7 @@ use super::text;
 use crate::group::classic::State;
 use crate::group::config::GroupConfig;
 use crate::group::record::Record;
-use crate::group::request::{GroupRequest, GroupResponse};
+use crate::group::request::{CommitOutcome, GroupRequest, GroupResponse};
 use crate::group::shard::{GroupShard, group::Group};
 use crate::shard::{
     At, Effects, EndOfTransaction, Position, RequestId, Shard, TransactionResult, Write,
@@ -154,6 +154,7 @@ impl World {
             let (key, value) = record.encode();
             assert_eq!(Record::decode(&key, value.as_deref()).as_ref(), Ok(&record));
             let position = Position {
+                timestamp: self.wall_ms,
                 offset: self.next_offset,
                 transaction,
             };
@@ -219,6 +220,7 @@ impl World {
                     Position {
                         offset,
                         transaction: Some(id),
+                        ..
                     },
                     _,
                 ) => drop(open.entry(*id).or_insert(*offset)),
@@ -236,6 +238,7 @@ impl World {
                     Position {
                         offset,
                         transaction,
+                        ..
                     },
                     record,
                 ) => {
@@ -353,21 +356,23 @@ impl World {
             GroupResponse::DescribeConsumer(groups) => {
                 format!("{} groups of consumers", groups.len())
             }
-            GroupResponse::Facts(groups) => format!("{} groups", groups.len()),
+            GroupResponse::Facts(census) => format!("{} groups", census.groups.len()),
+            GroupResponse::IdleGroups(groups) => format!("{} idle groups", groups.len()),
+            GroupResponse::Count(count) => count.to_string(),
             GroupResponse::Leave(response) => response
                 .members
                 .iter()
                 .map(|member| error(member.error_code))
                 .collect::<Vec<_>>()
                 .join(" "),
-            GroupResponse::OffsetCommit(response) => {
+            GroupResponse::OffsetCommit(CommitOutcome { response, .. }) => {
                 let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
                 partitions
                     .map(|partition| error(partition.error_code))
                     .collect::<Vec<_>>()
                     .join(" ")
             }
-            GroupResponse::TxnOffsetCommit(response) => {
+            GroupResponse::TxnOffsetCommit(CommitOutcome { response, .. }) => {
                 let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
                 partitions
                     .map(|partition| error(partition.error_code))

@@ -148,6 +148,7 @@ impl World {
         self.offsets.insert(record.id.clone(), self.log_end);
         self.shard.replay(
             Position {
+                timestamp: 0,
                 offset: self.log_end,
                 transaction: None,
             },
@@ -193,6 +194,7 @@ impl World {
             };
             self.shard.replay(
                 Position {
+                    timestamp: 0,
                     offset,
                     transaction: None,
                 },

@@ -309,6 +309,7 @@ fn part_for_another_epoch_or_position_changes_nothing() {
     append(&leader, 0, EPOCH, 2);
     let records = with_log(&leader, 0, |log| bytes(log, 0)).into();
     let fetched = FetchedRecords {
+        arrival: None,
         records,
         high_watermark: 2,
         log_start: 0,
@@ -423,6 +424,7 @@ fn follower_that_waits_for_its_disk_is_woken_after_a_change_of_the_metadata() {
         offset: 0,
         is_joining: false,
         step: Step::Append(FetchedRecords {
+            arrival: None,
             records: with_log(&leader, 0, |log| bytes(log, 0)).into(),
             high_watermark: 0,
             log_start: 0,
@@ -459,6 +461,7 @@ fn follower_that_may_lack_removed_tombstones_copies_the_log_again() {
             .offset;
         let batch = all.chunks(all.len() / 3).nth(offset as usize).unwrap();
         let fetched = FetchedRecords {
+            arrival: None,
             records: Bytes::copy_from_slice(batch),
             high_watermark: 3,
             log_start: 0,

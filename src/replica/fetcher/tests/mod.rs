@@ -192,6 +192,7 @@ impl Bench {
 
 fn part(records: &'static [u8], high_watermark: Offset) -> Content {
     Content::Records {
+        arrival: None,
         records: Bytes::from_static(records),
         high_watermark,
         log_start: 0,

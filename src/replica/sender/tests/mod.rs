@@ -304,6 +304,7 @@ fn replaced_stream_moves_no_high_watermark() {
     append(&pair.leader.partition(0));
     pair.run(ROUND_TRIP_MS - 1);
     let open = Open {
+        reads_arrival: true,
         fetcher: 0,
         broker_epoch: BROKER_EPOCH,
         is_durable: false,

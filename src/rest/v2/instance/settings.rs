@@ -43,8 +43,8 @@ impl Settings {
             ("none", None),
         ];
         let levels = [
-            ("read_uncommitted", IsolationLevel::ReadUncommitted),
             ("read_committed", IsolationLevel::ReadCommitted),
+            ("read_uncommitted", IsolationLevel::ReadUncommitted),
         ];
         let flags = [("true", true), ("false", false)];
         let min_bytes = given.number(["fetch.min.bytes", "responseMinBytes"])?;

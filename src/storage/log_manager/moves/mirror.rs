@@ -201,6 +201,8 @@ impl Mirror {
             return Ok(false);
         }
         let Twin { segment, indexes } = segment.twin(&home, stamp).map_err(MoveError::Source)?;
+        segment.store_arrival();
+        segment.close_files();
         copied.twin = Some((stamp, segment));
         for (kind, contents) in indexes {
             self.store(&path(kind), contents.as_deref())?;

@@ -27,7 +27,7 @@ use kafka_protocol::messages::{
 
 use super::client::Client;
 use super::groups::{LATE_SHARE_GROUP, SHARE_GROUP};
-use crate::faults::history::Register;
+use crate::faults::history::{Register, WEEK};
 use crate::faults::machine::data_dirs;
 use crate::faults::plan::{Flush, Plan, Topic, Workload};
 use crate::faults::wire::{Attempt, Failure, check, text, topic_in};
@@ -110,6 +110,8 @@ pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
     if plan.has(Workload::Jobs) {
         for group in [SHARE_GROUP, LATE_SHARE_GROUP] {
             configure(client, node, (GROUP, group), "share.delivery.order", "key").await?;
+            // The default delays would add up for the jobs of a key.
+            configure(client, node, (GROUP, group), "share.retry.backoff.ms", "0").await?;
             // The judge knows no records that reach this limit.
             configure(
                 client,
@@ -210,6 +212,12 @@ pub async fn keep_tombstones(client: &mut Client, topic: Topic, node: SocketAddr
     let retention = (86_400_000 + u32::from(node.port())).to_string();
     let topic = (TOPIC, topic.name());
     configure(client, node, topic, "delete.retention.ms", &retention).await
+}
+
+/// The default has the same time, but waits for groups.
+pub async fn set_retention(client: &mut Client, topic: Topic) -> Attempt<()> {
+    let (node, week) = (client.wire.view.any(), WEEK.as_millis().to_string());
+    configure(client, node, (TOPIC, topic.name()), "retention.ms", &week).await
 }
 
 /// Reassigns the partitions for which `change` returns other replicas.

@@ -29,6 +29,8 @@ use klamm_protocol::record::owned::{DecodedBatch, decode};
 
 /// Groups commit their offsets for this partition.
 pub const COMMITTED: Partition = Partition(Topic::Plain, 0);
+/// The slow group stays at its first record.
+pub const AWAITED: Partition = Partition(Topic::Plain, 1);
 const PADDING_TAG: i32 = 77;
 pub const EARLIEST: i64 = -2;
 pub const LATEST: i64 = -1;
@@ -382,6 +384,8 @@ pub fn records_of(batch: &DecodedBatch) -> impl Iterator<Item = (Offset, RecordI
 pub fn input_of(group: &str) -> Partition {
     if group == super::application::DELETER {
         Partition(Topic::Trimmed, 0)
+    } else if group == super::groups::SLOW_GROUP {
+        AWAITED
     } else {
         COMMITTED
     }

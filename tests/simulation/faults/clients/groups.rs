@@ -27,6 +27,7 @@ pub const GROUP: &str = "readers";
 pub const SHARE_GROUP: &str = "workers";
 /// It begins at the end of a run.
 pub const LATE_SHARE_GROUP: &str = "latecomers";
+pub const SLOW_GROUP: &str = "sleepers";
 pub const MOVING_GROUP: &str = "movers";
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;

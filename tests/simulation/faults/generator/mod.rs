@@ -233,7 +233,8 @@ impl Generator {
         }
         self.add([Step::Heal]);
         if faults == [Days] {
-            self.add([Step::Expire, Step::Heal]);
+            let step = self.random.pick(&[Step::Expire, Step::AwaitUpkeep(3000)]);
+            self.add([step, Step::Heal]);
         }
     }
 
@@ -348,6 +349,7 @@ impl Generator {
                     .random
                     .pick(if is_first { &[2, 6, 8, 30] } else { &[2] });
                 let is_away = nodes > 1 && self.random.chance(2);
+                self.add([Step::FallBehind]);
                 self.add(is_away.then_some(end));
                 self.add([Step::SkipDays(days)]);
             }

@@ -121,7 +121,7 @@ impl Judge<'_> {
     }
 
     /// Whether a record or a state from this time on may have been lost before the other time.
-    fn may_be_lost(&self, from: Time, before: Time) -> bool {
+    pub(super) fn may_be_lost(&self, from: Time, before: Time) -> bool {
         let span = Span::begun(from);
         let events = self.history.events_before(before);
         [Row::of_records(self.plan), Row::of_coordinators(self.plan)]

@@ -10,12 +10,13 @@ pub mod status;
 mod table;
 #[cfg(test)]
 mod tests;
+mod unread;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use self::table::Row;
-use super::history::{DAY, Event, Fetch, Transaction, Update, WEEK, Write};
+use super::history::{DAY, Event, Fetch, Transaction, Update, Write};
 use super::history::{History, Key, Lookup, Outcome, Reading, RecordId, Register, Span, Time};
 use super::network::foreign::{AFTER_GAP, REMOVED_TOMBSTONE};
 use super::plan::{Flush, Plan, Topic};
@@ -114,8 +115,8 @@ impl<'a> Judge<'a> {
             until: Some(confirmed),
         };
         let may_be_lost = Row::of_records(self.plan).may_lose(span, &self.events_for(id));
-        (!may_be_lost && !self.may_be_in_deleted_topic(id) && !self.history.has_expired(id))
-            .then_some(offset)
+        let may_expire = self.history.has_expired(id) && !self.is_unread(id, offset);
+        (!may_be_lost && !self.may_be_in_deleted_topic(id) && !may_expire).then_some(offset)
     }
 
     /// Whether a retry may have come after `producer.id.expiration.ms`.
@@ -365,13 +366,6 @@ impl<'a> Judge<'a> {
 
     /// When an update was acknowledged; `None` if it was not, or may be lost.
     fn promised_since(&self, update: &Update) -> Option<Time> {
-        let is_offset = !matches!(
-            update.register,
-            Register::Setting | Register::LogStartOffset
-        );
-        if is_offset && self.history.is_older(update.span.from, WEEK) {
-            return None;
-        }
         if let Some(n) = update.transaction {
             return self.is_committed(Some(n)).and(self.commits[n]);
         }

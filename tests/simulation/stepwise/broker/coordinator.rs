@@ -49,9 +49,16 @@ impl Coordinator {
             Arc::new(PartitionLog(partition)),
             GroupShard::new(Arc::default()),
         );
-        let loaded = load(&*log, &mut shard, &CancellationToken::new()).ok()??;
+        let loaded = load(
+            &*log,
+            &mut shard,
+            &CancellationToken::new(),
+            &Default::default(),
+        )
+        .ok()??;
         // Nothing expires, so every request must get its response from a commit or an election.
         let place = Place {
+            growth: Default::default(),
             log,
             leader_epoch: led_since,
             clock: ClusterClock::new(Clock::manual(0).0),
@@ -73,6 +80,7 @@ impl Coordinator {
             let request = OffsetFetchRequestGroup::default().with_topics(None);
             self.ask(
                 GroupRequest::OffsetFetch {
+                    metadata: Default::default(),
                     request,
                     require_stable: false,
                 },

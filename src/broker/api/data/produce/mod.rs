@@ -38,7 +38,7 @@ use super::produce_response::{add_leader_hints, refuse, refuse_all};
 use super::verification::{self, Place, Proofs};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::doctor::causes::records::{expired, ignored_times, is_expired};
+use crate::doctor::causes::records::ignored_times;
 use klamm_base::ErrorCode;
 use klamm_base::audit::topic::AUDIT;
 use klamm_base::config::topic::TopicConfig;
@@ -327,10 +327,6 @@ impl Produce {
         if self.acks == Acks::Leader && cx.broker().has_hung_disk() {
             // Another broker was elected while the append waited for the disk.
             return Err(Refusal::of(ErrorCode::NotLeaderOrFollower).into());
-        }
-        if is_expired(validated.header(), &config, self.now) {
-            cx.session
-                .report(expired(topic.name(), validated.header(), self.now));
         }
         // Dead letters keep the headers of their records.
         if validated.ignored_times() > 0 && !config.takes_dead_letters {

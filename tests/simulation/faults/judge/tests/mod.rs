@@ -368,6 +368,16 @@ fn only_a_skipped_week_excuses_a_missing_record_and_not_in_a_compacted_topic() {
     assert_accepted(&emptied(Topic::Plain, 8));
     assert_reported(&emptied(Topic::Plain, 6), "is missing");
     assert_reported(&emptied(Topic::Compacted, 8), "is missing");
+
+    let awaited = |days| {
+        let mut history = emptied(Topic::Plain, days);
+        history.fell_behind = Some(span(0));
+        history.writes.iter_mut().for_each(|it| it.partition.1 = 1);
+        (history.readings.iter_mut()).for_each(|it| it.partition.1 = 1);
+        history
+    };
+    assert_reported(&awaited(8), "is missing");
+    assert_accepted(&awaited(36));
 }
 
 #[test]

@@ -1,0 +1,62 @@
+//! The expired records that retention keeps, because a group has not read them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use crate::Client;
+use crate::every_node::ask_node;
+use crate::metadata::Topic;
+use klamm_base::tasks::join_all;
+use klamm_protocol::doctor::DescribeProblemsRequest;
+
+/// What one group holds in all partitions of a topic.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Held {
+    /// Null while the groups are unknown, or if the user may not describe this one.
+    pub group: Option<String>,
+    pub offsets: i64,
+    /// Of one replica.
+    pub bytes: i64,
+}
+
+impl Client {
+    /// By topic, with the largest first. Leaves out the leaders that do not answer, and those of Kafka.
+    pub async fn held_records(&self, topics: &[&Topic]) -> BTreeMap<String, Vec<Held>> {
+        let request = DescribeProblemsRequest {
+            topic: (topics.len() == 1).then(|| topics[0].name.clone().into()),
+            group: None,
+            // A node of release 0.6 knows no holds, and has less to do with this.
+            is_for_coordinator: true,
+            wants_only_holds: true,
+        };
+        let partitions = topics.iter().flat_map(|it| &it.partitions);
+        let leaders = BTreeSet::from_iter(partitions.filter_map(|it| it.leader));
+        let request = &request;
+        let asking = leaders.into_iter().map(|leader| async move {
+            let connection = self.broker(leader).await.ok()?;
+            ask_node(&connection, request).await.ok()
+        });
+        let responses = join_all(asking).await.into_iter().flatten();
+        let mut all = BTreeMap::<String, Vec<Held>>::new();
+        for hold in responses.flat_map(|it| it.holds) {
+            let (groups, group) = (
+                all.entry(hold.topic.to_string()).or_default(),
+                hold.group.map(|it| it.to_string()),
+            );
+            let held = match groups.iter().position(|it| it.group == group) {
+                Some(at) => &mut groups[at],
+                None => groups.push_mut(Held {
+                    group,
+                    ..Held::default()
+                }),
+            };
+            held.offsets += hold.offsets;
+            held.bytes += hold.bytes;
+        }
+        for groups in all.values_mut() {
+            groups.sort_by_key(|it| (-it.bytes, -it.offsets));
+        }
+        all
+    }
+}

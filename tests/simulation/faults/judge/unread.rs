@@ -1,0 +1,45 @@
+//! With the default retention and room on the disks, a record stays until its groups have had it.
+
+use super::Judge;
+use crate::faults::clients::client::AWAITED;
+use crate::faults::history::{DAY, Event, RecordId, Time};
+use crate::faults::plan::{Step, Topic};
+use klamm_base::ids::Offset;
+
+/// A group without members and commits counts for this many days.
+const DAYS_OF_A_GROUP: u32 = 35;
+
+impl Judge<'_> {
+    /// Whether a group still needs the record at the end of the run.
+    pub(super) fn is_unread(&self, id: RecordId, offset: Offset) -> bool {
+        let (history, steps) = (self.history, &self.plan.steps);
+        let partition = history.writes[id].partition;
+        let needed_since = if partition == AWAITED && !steps.contains(&Step::Expire) {
+            history.fell_behind.map(|it| it.from)
+        } else if partition.0 == Topic::Queue && !history.delivered.contains(&id) {
+            // From its first delivery on, the share group is known to exist.
+            let first = history.deliveries.first().map(|it| it.asked);
+            first.filter(|_| history.skips_of(offset).count() == 0)
+        } else {
+            None
+        };
+        needed_since.is_some_and(|since| {
+            // The group must have been there before the days were skipped.
+            history.is_older(since, DAY)
+                && !history.is_older(since, DAY * DAYS_OF_A_GROUP)
+                && since < history.writes[id].span.from + DAY
+                && self.has_room()
+                && !self.may_have_lost_groups(since)
+        })
+    }
+
+    fn has_room(&self) -> bool {
+        !(self.plan.steps.iter()).any(|step| matches!(step, Step::Fill(..)))
+    }
+
+    fn may_have_lost_groups(&self, since: Time) -> bool {
+        let mut events = self.history.events.iter();
+        events.any(|(_, event)| *event == Event::Restored)
+            || self.may_be_lost(since, self.history.finished)
+    }
+}
