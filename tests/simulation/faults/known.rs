@@ -157,7 +157,15 @@ fn plans_of_one_cluster() -> Vec<(Bug, Expected, Plan)> {
                 3,
                 Auto,
                 &[],
-                &[&[Stop(1), SetClock(1, 30), Start(1), Lead(1), Wait(3000)]],
+                // Only a closed segment has no record that arrives with the wrong time.
+                &[&[
+                    Wait(2500),
+                    Stop(1),
+                    SetClock(1, 30),
+                    Start(1),
+                    Lead(1),
+                    Wait(4000),
+                ]],
             ),
         ),
         (

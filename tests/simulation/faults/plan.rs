@@ -137,6 +137,11 @@ impl Plan {
         self.has(Workload::ForeignSource) && self.has(Workload::Compaction)
     }
 
+    /// Only without them do the counts of jobs add up at every moment.
+    pub fn has_dead_letters(&self) -> bool {
+        self.seed % 2 == 1
+    }
+
     pub fn topics(&self) -> Vec<Topic> {
         let of_workload = |workload: &Workload| match workload {
             Workload::Transactions => Some(Topic::Ledger),

@@ -110,6 +110,10 @@ pub async fn create_topics(client: &mut Client, plan: &Plan) -> Attempt<()> {
     if plan.has(Workload::Jobs) {
         for group in [SHARE_GROUP, LATE_SHARE_GROUP] {
             configure(client, node, (GROUP, group), "share.delivery.order", "key").await?;
+            if !plan.has_dead_letters() {
+                let key = "errors.deadletterqueue.topic.name";
+                configure(client, node, (GROUP, group), key, "").await?;
+            }
             // The default delays would add up for the jobs of a key.
             configure(client, node, (GROUP, group), "share.retry.backoff.ms", "0").await?;
             // The judge knows no records that reach this limit.

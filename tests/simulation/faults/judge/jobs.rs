@@ -61,7 +61,13 @@ impl Judge<'_> {
             least += i64::from(is_confirmed && !is_in_doubt && account.asked >= history.finished);
         }
         let Account { ended, counted, .. } = *account;
-        (!(least..=most).contains(&(ended - counted))).then(|| {
+        // A job that waits for its dead letter is counted, but has not ended.
+        let waiting = if self.plan.has_dead_letters() {
+            counted
+        } else {
+            0
+        };
+        (!(least - waiting..=most).contains(&(ended - counted))).then(|| {
             format!(
                 "{ended} jobs had ended at {:?} and {counted} were counted, but {least} to {most} were accepted",
                 account.answered
