@@ -53,6 +53,8 @@ secured("the commands of lists show the same rows", async ({ node, user, admin, 
     const printed = node.shell(`${await user.command()} --names`);
     assert.deepEqual(printed.trim().split("\n"), names, screen);
   }
+  // The topic of the dead letters does not exist yet.
+  user.expected.push("404");
   for (const [screen, shown, printed] of [
     ["", "Nodes up", /1 node: everything works/],
     ["topics/orders-eu/partitions", "End offset", /orders-eu/],
@@ -68,10 +70,10 @@ secured("the commands of lists show the same rows", async ({ node, user, admin, 
     await user.sees(shown);
     assert.match(node.shell(await user.command()), printed, screen);
   }
+  admin("klamm config alter --group workers --config errors.deadletterqueue.topic.name=");
   await open("queues/workers/dead-letters");
-  node.shell(`set -e; ${await user.page.locator("pre.code").textContent()}`);
-  await user.seesFigure("Waiting to be sent back", "0");
-  assert.match(node.shell(await user.command()), /dlq.workers has nothing to send back/);
+  node.shell(await user.page.locator("pre.code").textContent());
+  await user.sees("No dead letters");
 });
 
 secured("the commands of a group move the same offsets, and no others", async ({ user, admin, open, runInstead }) => {

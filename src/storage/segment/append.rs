@@ -108,20 +108,20 @@ impl Segment {
             return Ok(Some(RollReason::OffsetOverflow));
         }
         if filled == 0 {
+            self.index.lock().opened = now;
             return Ok(None);
         }
         if filled + size > config.segment_bytes.max(0) as u64 {
             return Ok(Some(RollReason::Size));
         }
-        if self.waited_for_roll(max_timestamp, now)?
-            > config.max_segment_ms().saturating_sub(jitter)
-        {
+        let waited = self.waited_for_roll(max_timestamp, now)?;
+        let index = self.index.lock();
+        // Timestamps that stand still must not keep the first records from expiring.
+        let waited = waited.max(now.saturating_sub(index.opened));
+        if waited > config.max_segment_ms().saturating_sub(jitter) {
             return Ok(Some(RollReason::Time));
         }
-        let full = self
-            .index
-            .lock()
-            .is_full(config.segment_index_bytes.max(0) as u64);
+        let full = index.is_full(config.segment_index_bytes.max(0) as u64);
         Ok(full.then_some(RollReason::IndexFull))
     }
 

@@ -27,7 +27,7 @@ pub(super) struct SegmentIndex {
     pub last_time_entry: TimestampMs,
     /// Timestamp of the first batch, for time-based rolls; `None` until read.
     pub first_timestamp: Option<TimestampMs>,
-    /// When the segment was opened. Replaces the first timestamp if batches have none.
+    /// When the first batch was appended; after a restart, when the last one was. Replaces the first timestamp if batches have none.
     pub opened: TimestampMs,
     /// When its newest records arrived at the leader, or a later time. Replaces the largest timestamp if batches
     /// have none. The modification time of the `.log` file stores it.
@@ -54,7 +54,7 @@ impl SegmentIndex {
             largest: (files.log == 0 && !damaged).then_some(NO_LARGEST),
             last_time_entry: NO_TIMESTAMP,
             first_timestamp: None,
-            opened: now,
+            opened: now.min(files.modified),
             modified: files.modified,
             damaged,
         }

@@ -397,6 +397,8 @@ fn segment_rolls_by_the_age_of_its_first_record() {
     assert_eq!(log.segments().len(), 1);
     append_at(&mut log, &[("c", NOW + 1001)], 0).unwrap();
     assert_eq!(log.segments().len(), 2);
+    // The simulated disk has no clock.
+    log.segments()[1].store_arrival();
     let mut log = bench.reopen(log);
     append_at(&mut log, &[("d", NOW + 1001 + 1000)], 0).unwrap();
     assert_eq!(
@@ -412,6 +414,22 @@ fn segment_rolls_by_the_age_of_its_first_record() {
             .collect::<Vec<_>>(),
         [0, 2, 4]
     );
+}
+
+#[test]
+fn segment_rolls_by_the_clock_if_its_timestamps_stand_still() {
+    let mut bench = Bench::small_segments(1 << 20);
+    bench.config.segment_ms = 1000;
+    let mut log = bench.create();
+    let records = batch(&[("v", 5)], Codec::None, Producer::NONE);
+    for (after, segments) in [(5000, 1), (6000, 1), (6001, 2), (7001, 2)] {
+        let origin = AppendOrigin::Coordinator {
+            transaction_version: 0,
+        };
+        log.append_built(&records, 0, origin, None, NOW + after)
+            .unwrap();
+        assert_eq!(log.segments().len(), segments, "{after}");
+    }
 }
 
 #[test]

@@ -40,7 +40,7 @@ pub fn seed_of(bug: Bug) -> u64 {
         Bug::CursorMovesInRefill | Bug::DeletionBeforeCommit | Bug::LateMarker => 1,
         Bug::DeletionsBeforeOffsets | Bug::FollowerServesUncommitted | Bug::SharedProducerIds => 2,
         Bug::IncompleteProducerState => 19,
-        Bug::KeyFreedEarly => 15,
+        Bug::KeyFreedEarly => 26,
         Bug::MissingLogIsComplete => 32,
         _ => 0,
     }

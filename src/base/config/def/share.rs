@@ -123,7 +123,7 @@ keys! {
         /// Delay before the second delivery of a record that was released, or whose lock expired.
         /// It doubles with each further delivery. If not set, a released record is delivered again
         /// at once, and then after 10, 20 and 40 seconds, and so on.
-        "share.retry.backoff.ms" = null => retry_backoff_ms: Option<i32> { millis, at_least(0) }
+        "share.retry.backoff.ms" = null => retry_backoff_ms: Option<i32> { millis, at_least(0), example("5000") }
 
         /// Upper limit of the delay between two deliveries of a record.
         "share.retry.backoff.max.ms" = "900000" => retry_backoff_max_ms: i32 { millis, at_least(0) }

@@ -16,7 +16,7 @@ impl Judge<'_> {
         let partition = history.writes[id].partition;
         let needed_since = if partition == AWAITED && !steps.contains(&Step::Expire) {
             history.fell_behind.map(|it| it.from)
-        } else if partition.0 == Topic::Queue && !history.delivered.contains(&id) {
+        } else if partition.0 == Topic::Queue && history.deliveries.iter().all(|it| it.id != id) {
             // From its first delivery on, the share group is known to exist.
             let first = history.deliveries.first().map(|it| it.asked);
             first.filter(|_| history.skips_of(offset).count() == 0)
