@@ -137,9 +137,10 @@ impl Plan {
         self.has(Workload::ForeignSource) && self.has(Workload::Compaction)
     }
 
-    /// Only without them do the counts of jobs add up at every moment.
+    /// Only without them do the counts of jobs add up at every moment. Their topic has the default of three
+    /// replicas, and no link mirrors it.
     pub fn has_dead_letters(&self) -> bool {
-        self.seed % 2 == 1
+        self.seed % 2 == 1 && self.replicas == 3 && self.link.is_none()
     }
 
     pub fn topics(&self) -> Vec<Topic> {
