@@ -41,7 +41,7 @@ pub struct Pending {
 
 #[derive(Args)]
 #[command(
-    after_help = "The group gives the job up, and the next one of its key follows. It gets a dead letter if the group has them. 'klamm share redrive' sends that back, unless the job was a scheduled one that had never run. The record stays in its topic, and other groups still get it.
+    after_help = "The group gives the job up, and the next one of its key follows. It gets a dead letter if the group has them. 'klamm share redrive --skipped-jobs' sends that back, unless the job was a scheduled one that had never run. The record stays in its topic, and other groups still get it.
 
 A worker that has the job now may still finish it.
 
