@@ -101,7 +101,7 @@ fn dump_decodes_committed_offsets() {
         .collect();
     let commits: Vec<_> = records
         .iter()
-        .filter(|record| record["key"]["data"]["topic"] == "orders")
+        .filter(|record| record["key"]["type"] == "1" && record["key"]["data"]["topic"] == "orders")
         .collect();
     assert_eq!(
         commits.last().expect("the group has committed")["payload"]["data"]["offset"],
