@@ -19,8 +19,8 @@ use super::growth::Growth;
 use super::log::CoordinatorLog;
 use super::shard::{Position, Shard};
 
-/// Bytes per read, as Kafka's `offsets.load.buffer.size`.
-pub const LOAD_BUFFER_BYTES: usize = 5 << 20;
+/// Bytes per read. A start loads 150 shards at once, and each has a copy of what it reads.
+const LOAD_BUFFER_BYTES: usize = 128 << 10;
 /// Most bytes of a decompressed batch. Coordinators write small uncompressed batches, but other
 /// programs may have written to the topic.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
