@@ -105,12 +105,16 @@ async fn redrive(
 
 /// An error is a part of the answer, because the records before it were sent.
 async fn work_for_a_while(run: &mut Redrive, asked: RedriveRequest) -> Value {
-    let mut open = BTreeMap::new();
+    let (mut open, mut dropped) = (BTreeMap::new(), BTreeMap::new());
     for source in &run.sources {
         let ranges = source.progress.open().iter();
         // The last range has no end, which JavaScript's numbers could not hold.
         let ranges = ranges.map(|it| (it.start, Some(it.end).filter(|end| *end < Offset::MAX)));
         open.insert(source.partition.partition, ranges.collect::<Vec<_>>());
+        dropped.insert(
+            source.partition.partition,
+            source.progress.dropped().clone(),
+        );
     }
     if let Some(cursor) = asked.cursor {
         run.sources.retain_mut(|source| {
@@ -143,6 +147,7 @@ async fn work_for_a_while(run: &mut Redrive, asked: RedriveRequest) -> Value {
         "summary": run.summary(),
         "reasons": reasons.take(),
         "open": open,
+        "dropped": dropped,
         "cursor": cursor.collect::<BTreeMap<_, _>>(),
         "error": error,
     })

@@ -80,7 +80,7 @@ scenario(
     const command = await user.dialogCommand();
     await user.confirm("Send back");
     await user.seesFigure("Waiting to be sent back", "0");
-    await user.seesColumn("Dead letters", "State", Array(50).fill("done"));
+    await user.seesColumn("Dead letters", "State", Array(50).fill("sent back"));
     assert.match(node.shell(command), /nothing to send back/);
     const again = node.records("jobs").map((it) => it.value);
     assert.deepEqual(again.slice(60).sort(), jobs.toSorted());

@@ -209,7 +209,7 @@ impl DeadLetters {
                     self.send_letters(source, std::mem::take(&mut letters), warn)
                         .await?;
                     if self.skip(offset, skip, warn) {
-                        source.progress.finish(offsets);
+                        source.progress.give_up(offsets);
                     }
                 }
             }
@@ -237,7 +237,7 @@ impl DeadLetters {
                             why += &format!("; it needs the right WRITE on topic {}", job.to.topic);
                         }
                         if self.skip(offsets.end - 1, Skip::ForNow(why), warn) {
-                            source.progress.finish(offsets);
+                            source.progress.give_up(offsets);
                         }
                     }
                     continue;

@@ -2,9 +2,12 @@
 //!
 //! They are stored as a committed offset, from which on all letters are open. Its metadata has the id of
 //! the topic, and the earlier ranges with skipped letters: `ID 5-6 17-20`. While letters are being
-//! sent, `sending:START:END:PRODUCER-ID:EPOCH` follows.
+//! sent, `sending:START:END:PRODUCER-ID:EPOCH` follows. The last word, `dropped:FROM:3:4:9:12`, has the ranges
+//! from the offset FROM on whose letters were given up.
 
 use std::ops::Range;
+
+use serde::Serialize;
 
 use crate::bounds::Bounds;
 use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TopicId};
@@ -31,6 +34,48 @@ impl Attempt {
     }
 }
 
+/// The letters that were finished without being sent.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Dropped {
+    /// It is unknown for the letters before this offset.
+    from: Offset,
+    /// Sorted, and none is empty.
+    ranges: Vec<(Offset, Offset)>,
+}
+
+impl Dropped {
+    fn parse(word: &str) -> Option<Self> {
+        let words = word.strip_prefix("dropped:")?.split(':');
+        let numbers: Vec<Offset> = words.map(|it| it.parse().ok()).collect::<Option<_>>()?;
+        let (from, bounds) = numbers.split_first()?;
+        let ranges = bounds
+            .as_chunks()
+            .0
+            .iter()
+            .map(|&[start, end]| (start, end));
+        Some(Self {
+            from: *from,
+            ranges: ranges.collect(),
+        })
+    }
+
+    fn add(&mut self, offsets: &Range<Offset>) {
+        let at = self.ranges.partition_point(|it| it.0 < offsets.start);
+        match self.ranges[..at].last_mut() {
+            Some((_, end)) if *end >= offsets.start => *end = offsets.end.max(*end),
+            _ => self.ranges.insert(at, (offsets.start, offsets.end)),
+        }
+    }
+
+    /// Leaves out the oldest ranges if there are more than `most`.
+    fn word(&self, most: usize) -> String {
+        let (omitted, kept) = self.ranges.split_at(self.ranges.len().saturating_sub(most));
+        let from = omitted.iter().map(|it| it.1).fold(self.from, Offset::max);
+        let ranges = kept.iter().map(|(start, end)| format!(":{start}:{end}"));
+        format!("dropped:{from}{}", ranges.collect::<String>())
+    }
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub struct Progress {
     topic_id: TopicId,
@@ -38,6 +83,7 @@ pub struct Progress {
     open: Vec<Range<Offset>>,
     /// Set while its result is unknown.
     pub attempt: Option<Attempt>,
+    dropped: Dropped,
 }
 
 impl Progress {
@@ -63,9 +109,16 @@ impl Progress {
         }
         open.push(offset..Offset::MAX);
         let attempt = metadata.split(' ').find_map(Attempt::parse);
+        let dropped = metadata.split(' ').find_map(Dropped::parse);
+        let mut dropped = dropped.unwrap_or(Dropped {
+            from: offset,
+            ranges: Vec::new(),
+        });
+        (dropped.ranges).retain(|(_, end)| bounds.earliest < *end && *end <= offset);
         let mut progress = Self {
             topic_id,
             open,
+            dropped,
             attempt: attempt.filter(|it| it.offsets.end <= bounds.latest),
         };
         progress.finish(0..bounds.earliest);
@@ -81,12 +134,19 @@ impl Progress {
             let (Range { start, end }, (id, epoch)) = (offsets, producer);
             metadata += &format!(" sending:{start}:{end}:{id}:{epoch}");
         }
-        (last.start, metadata)
+        (
+            last.start,
+            format!("{metadata} {}", self.dropped.word(self.room())),
+        )
     }
 
     /// The offsets that a run still has to look at. The last range ends at `Offset::MAX`.
     pub fn open(&self) -> &[Range<Offset>] {
         &self.open
+    }
+
+    pub fn dropped(&self) -> &Dropped {
+        &self.dropped
     }
 
     /// The first open offset that is not below `from`.
@@ -104,6 +164,12 @@ impl Progress {
     pub fn can_finish(&self, offsets: &Range<Offset>) -> bool {
         let splits = |it: &Range<Offset>| it.start < offsets.start && offsets.end < it.end;
         self.room() > 0 || !self.open.iter().any(splits)
+    }
+
+    /// Finishes offsets whose letter was not sent.
+    pub fn give_up(&mut self, offsets: Range<Offset>) {
+        self.dropped.add(&offsets);
+        self.finish(offsets);
     }
 
     /// No later run must look at these offsets.
@@ -145,7 +211,10 @@ mod tests {
             progress.finish(offsets);
         }
         let (offset, metadata) = progress.stored();
-        assert_eq!((offset, &*metadata), (30, &*format!("{ID} 5-6 17-20")));
+        assert_eq!(
+            (offset, &*metadata),
+            (30, &*format!("{ID} 5-6 17-20 dropped:0"))
+        );
         assert_eq!(load(offset, &metadata, 0), progress);
         assert_eq!(
             [0, 6, 18, 20, 40].map(|it| progress.next_open(it)),
@@ -153,8 +222,21 @@ mod tests {
         );
         assert_eq!(
             load(offset, &metadata, 18).stored().1,
-            format!("{ID} 18-20")
+            format!("{ID} 18-20 dropped:0")
         );
+    }
+
+    #[test]
+    fn letters_that_were_given_up_are_known_while_there_is_room() {
+        let mut progress = load(3, "", 0);
+        progress.finish(5..7);
+        for offsets in [7..8, 8..10, 3..5] {
+            progress.give_up(offsets);
+        }
+        let (offset, metadata) = progress.stored();
+        assert_eq!(metadata, format!("{ID} dropped:3:3:5:7:10"));
+        assert_eq!(load(offset, &metadata, 0), progress);
+        assert_eq!(progress.dropped.word(1), "dropped:5:7:10");
     }
 
     #[test]
@@ -186,7 +268,7 @@ mod tests {
     fn a_full_progress_fits_into_the_metadata_and_can_only_shrink() {
         let (mut progress, mut offset) = (load(0, "", 0), 100_000_000_000);
         while progress.can_finish(&(offset..offset + 1)) {
-            progress.finish(offset..offset + 1);
+            progress.give_up(offset..offset + 1);
             offset += 3;
         }
         progress.attempt = Some(Attempt {

@@ -13,7 +13,7 @@ import { Badge, Empty, Failure, Loading } from "../ui/states.js";
 import { Table } from "../ui/table.js";
 import { More } from "./message-list.js";
 import { againLink, letterHeader } from "./message.js";
-import { SendBack, Skipped, isOpen, recordsOf, useCount } from "./redrive.js";
+import { SendBack, Skipped, recordsOf, stateOf, useCount } from "./redrive.js";
 
 const TOPIC_KEY = "errors.deadletterqueue.topic.name";
 
@@ -21,6 +21,11 @@ const TOPIC_KEY = "errors.deadletterqueue.topic.name";
 const LEFT_OUT = new Map([
   ["Offset cancelled by an operator.", "cancelled"],
   ["Offset skipped by an operator.", "skipped"],
+]);
+
+const TONES = new Map([
+  ["waiting", "warn"],
+  ["given up", "bad"],
 ]);
 
 function Letters({ group, topic }) {
@@ -56,10 +61,10 @@ function Letters({ group, topic }) {
     },
     {
       title: "State",
-      cell: (it) =>
-        LEFT_OUT.has(letterHeader(it, "message"))
-          ? html`<${Badge}>${LEFT_OUT.get(letterHeader(it, "message"))}<//>`
-          : totals && (isOpen(totals, it) ? html`<${Badge} tone="warn">waiting<//>` : html`<${Badge}>done<//>`),
+      cell: (it) => {
+        const state = LEFT_OUT.get(letterHeader(it, "message")) ?? (totals && stateOf(totals, it));
+        return state && html`<${Badge} tone=${TONES.get(state)}>${state}<//>`;
+      },
     },
     !readOnly() && {
       title: "Actions",

@@ -31,6 +31,7 @@ async function redrive(call, group, wish, signal, onTotals) {
       reasons: [...totals.reasons, ...answer.reasons].slice(0, REASONS),
       unwritable: [...new Set([...totals.unwritable, ...answer.unwritable])],
       open: answer.open,
+      dropped: answer.dropped,
       isDone: !answer.error && !Object.keys(cursor).length,
     };
     onTotals(totals);
@@ -54,9 +55,13 @@ export function useCount(group, round) {
   return state;
 }
 
-/** Whether the next run looks at this letter. A range without an end is the last one. */
-export const isOpen = ({ open }, { partition, offset }) =>
-  open[partition]?.some(([start, end]) => offset >= start && (end === null || offset < end));
+/** What redrives have done with a letter. A range without an end is the last one. */
+export function stateOf({ open, dropped }, { partition, offset }) {
+  const hasIt = ([start, end]) => offset >= start && (end === null || offset < end);
+  if (open[partition]?.some(hasIt)) return "waiting";
+  if (dropped[partition]?.ranges.some(hasIt)) return "given up";
+  return offset >= dropped[partition]?.from ? "sent back" : "sent back or given up";
+}
 
 export function Skipped({ topic, totals: { skipped, reasons }, verb }) {
   const reason = ({ partition, offset, why }) =>
