@@ -10,6 +10,9 @@ use super::links::Setting;
 /// The empty tagged field with which a restore marks its OffsetCommit. It counts only from a node.
 pub const RESTORE_TAG: i32 = 10_002;
 
+/// The message with which the leader of such a topic rejects records.
+pub const BEING_RESTORED: &str = "the topic is being restored from the backup";
+
 /// RestoreTopic is decoded before its rights are checked.
 pub(crate) const MAX_REQUEST_BYTES: usize = 64 << 10;
 

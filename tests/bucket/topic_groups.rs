@@ -93,6 +93,9 @@ fn assert_running_consumer_skips_and_repeats_nothing(protocol: &str) {
     });
     write(&mut site.client, "t", 2..6);
     assert_eq!(eventually("a new record", poll), 2);
+    let report = site.at.run("doctor --output json").stdout;
+    assert!(!report.contains("max.poll.interval.ms"), "{report}");
+    assert!(report.contains("the restore of a topic"), "{report}");
 }
 
 #[test]

@@ -67,7 +67,9 @@ impl Watched {
     pub fn answered(&self, error_code: i16) {
         if let Some((session, subject)) = &self.0
             && let Some(code) = ErrorCode::try_from_code(error_code)
-            && let Some(incident) = subject.explain(code, &session.broker.config())
+            && let broker = &session.broker
+            && let Some(incident) =
+                subject.explain(code, &broker.config(), broker.has_just_begun_restore())
         {
             session.report(incident);
         }

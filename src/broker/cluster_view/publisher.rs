@@ -278,6 +278,7 @@ fn announce_restores(broker: &Broker, old: &MetadataImage, new: &MetadataImage) 
     for (id, _) in new.running_restores() {
         let is_due = !old.is_being_restored(id) || !led(new).is_subset(&led(old));
         if let Some(topic) = new.topic_by_id(id).filter(|_| is_due) {
+            *broker.doctor.restore_began.lock() = Some(broker.clock.mono());
             broker.groups.on_restore_began(&topic.name);
         }
     }

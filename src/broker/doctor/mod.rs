@@ -37,6 +37,8 @@ pub(crate) mod track;
 mod transactions;
 mod verdict;
 
+use std::time::Duration;
+
 use parking_lot::Mutex;
 use tracing::info;
 
@@ -48,6 +50,10 @@ use self::reading::DiskPermits;
 use self::survey::Surveys;
 use crate::Broker;
 use klamm_base::findings::{Filter, Finding, Incidents, Kind, Severity};
+use klamm_base::time::Mono;
+
+/// Members notice their removal within this time.
+const NOTICING: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub struct Doctor {
@@ -58,9 +64,16 @@ pub struct Doctor {
     onsets: Mutex<Onsets>,
     producers: Mutex<Producers>,
     pub(crate) fetchers: Fetchers,
+    /// When the coordinator last removed the subscribers of a topic that is being restored.
+    pub(crate) restore_began: Mutex<Option<Mono>>,
 }
 
 impl Broker {
+    pub(crate) fn has_just_begun_restore(&self) -> bool {
+        let began = *self.doctor.restore_began.lock();
+        began.is_some_and(|time| self.clock.mono().since(time) < NOTICING)
+    }
+
     /// Counts a request that went wrong.
     pub(crate) fn add_incident(&self, incident: Finding) {
         let now = self.clock.wall_ms();

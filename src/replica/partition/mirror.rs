@@ -18,6 +18,7 @@ use klamm_protocol::record::batches::batches;
 use klamm_protocol::record::builder::filler;
 use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
 use klamm_protocol::record::validate::Refusal;
+use klamm_protocol::restores::BEING_RESTORED;
 use klamm_storage::{AppendError, Log, ReadError};
 
 /// The offsets of a mirror partition at its leader.
@@ -221,8 +222,7 @@ pub(super) fn check_writable(log: &Log, batch: &BatchHeader) -> Result<(), Refus
     };
     if mirror.is_restore {
         // Producers try again.
-        let message = "the topic is being restored from the backup";
-        return Err(Refusal::new(ErrorCode::NotEnoughReplicas, message));
+        return Err(Refusal::new(ErrorCode::NotEnoughReplicas, BEING_RESTORED));
     }
     match mirror.state {
         MirrorState::Mirroring => {

@@ -4,7 +4,7 @@ use kafka_protocol::messages::JoinGroupRequest;
 
 use klamm_base::ErrorCode::{self, *};
 use klamm_base::config::BrokerConfig;
-use klamm_base::findings::{Finding, Kind};
+use klamm_base::findings::{Finding, Kind, Severity};
 use klamm_base::words::argument;
 use klamm_network::connection::kafka_name;
 
@@ -106,6 +106,12 @@ pub fn refused_heartbeat(code: ErrorCode) -> Option<Finding> {
         _ => return None,
     };
     Some(Finding::new(Kind::MemberRemoved, cause, advice))
+}
+
+pub fn removed_by_restore() -> Finding {
+    let cause = "the restore of a topic made its subscribers join again";
+    let advice = "They continue at the restored offsets.";
+    Finding::new(Kind::MemberRemoved, cause, advice).severity(Severity::Note)
 }
 
 /// `reason` is the one that a leaving member gives (KIP-800).

@@ -11,6 +11,7 @@ use klamm_network::connection::kafka_name;
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::delivery_time::InvalidTime;
 use klamm_protocol::record::validate::{RecordFault, Refusal};
+use klamm_protocol::restores::BEING_RESTORED;
 
 /// An error that producers retry is reported if it goes on.
 const PASSING_RECORDS: i64 = 5;
@@ -123,6 +124,10 @@ impl Rejection<'_> {
             NotEnoughReplicas if message.is_empty() => rejected(
                 "fewer replicas are in sync than the topic's min.insync.replicas",
                 "Start the stopped nodes. If the topic has too few replicas, add some, or lower min.insync.replicas.",
+            ),
+            NotEnoughReplicas if &**message == BEING_RESTORED => rejected(
+                "the topic was being restored from the backup",
+                "Producers try again until their delivery.timeout.ms. `klamm cluster status` lists the restores that have not ended.",
             ),
             UnknownTopicOrPartition => rejected(
                 &format!("the topic has no partition {}", self.partition),

@@ -34,8 +34,24 @@ pub enum Subject {
 }
 
 impl Subject {
-    pub fn explain(&self, code: ErrorCode, config: &BrokerConfig) -> Option<Finding> {
+    /// `after_restore`: the restore of a topic has just removed the members that read it.
+    pub fn explain(
+        &self,
+        code: ErrorCode,
+        config: &BrokerConfig,
+        after_restore: bool,
+    ) -> Option<Finding> {
         let (finding, group) = match self {
+            Self::Heartbeat { group }
+            | Self::Commit {
+                group,
+                is_member: true,
+            }
+            | Self::Transaction {
+                group: Some(group), ..
+            } if after_restore && code == ErrorCode::UnknownMemberId => {
+                (Some(groups::removed_by_restore()), group)
+            }
             Self::Join { group, offer } => (
                 groups::refused_join(group, offer.as_deref(), code, config),
                 group,
