@@ -42,6 +42,8 @@ pub struct History {
     /// The skips of the operator that the leader has not refused.
     pub skips: Vec<Skip>,
     pub accounts: Vec<Account>,
+    /// The offsets of the jobs that have a dead letter at the end of the run.
+    pub dead_letters: BTreeSet<Offset>,
     /// In the order of their times.
     pub events: Vec<(Time, Event)>,
     /// From each failure until the cluster had healed, if it has.

@@ -8,6 +8,7 @@ use super::clients::groups::{GROUP, LATE_SHARE_GROUP, MOVING_GROUP, SHARE_GROUP,
 use super::clients::jobs;
 use super::clients::{admin, transactions};
 use super::history::{Reading, RecordId, Register};
+use super::judge::unread::job_without_letter;
 use super::plan::{Partition, Plan, Topic, Workload};
 use super::timeouts::Timeout;
 use super::wire::{Attempt, Failure, partition_in};
@@ -75,6 +76,9 @@ pub async fn inspect(
                 client.refreshing(counted).await
             };
             time_limit.until("the jobs are counted", count).await?;
+            if plan.has_dead_letters() {
+                await_dead_letters(plan, client, time_limit).await?;
+            }
         }
         if plan.has(Workload::Tiering) {
             client.recorder.history().delivered.clear();
@@ -82,6 +86,22 @@ pub async fn inspect(
         }
     }
     Ok(())
+}
+
+async fn await_dead_letters(
+    plan: &Plan,
+    client: &mut Client,
+    time_limit: &Timeout,
+) -> Result<(), String> {
+    let read = async || {
+        jobs::read_dead_letters(client).await?;
+        match job_without_letter(plan, &client.recorder.history()) {
+            Some(offset) => Err(Failure::Other(format!("not the one at {offset}"))),
+            None => Ok(()),
+        }
+    };
+    let expected = "each rejected job has a dead letter";
+    time_limit.until(expected, read).await
 }
 
 async fn drain(

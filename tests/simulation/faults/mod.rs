@@ -14,6 +14,7 @@
 //! | `FAULTS_LINKS=1` | only the seeds with a link among them |
 //! | `FAULTS_BUCKETS=1` | only those with a bucket |
 //! | `FAULTS_JOBS=1` | only those whose share group has order by key and delivery times |
+//! | `FAULTS_DAYS=1` | only those in which the clocks skip days |
 //! | `FAULTS_AUDIT=1` | the seeds without a link get an [`audit`] log, and only kills and power failures |
 //! | `FAULTS_ONLY=Wipe,PowerAll` | only these [faults](generator::Fault) |
 //! | `FAULTS_PLAN='{…}'` | this plan, as a failure prints it; with `FAULTS` once for each seed |
@@ -80,12 +81,15 @@ fn seeds() {
     let only_links = is_set("FAULTS_LINKS");
     let only_buckets = is_set("FAULTS_BUCKETS");
     let only_jobs = is_set("FAULTS_JOBS");
+    let only_days = is_set("FAULTS_DAYS");
+    let skips_days = |plan: Plan| plan.steps.iter().any(|it| matches!(it, Step::SkipDays(_)));
     let with_audit = is_set("FAULTS_AUDIT");
     let is_wanted = |seed: &u64| {
         (!with_audit || !generator::link::is_linked(*seed))
             && (!only_links || generator::link::is_linked(*seed))
             && (!only_buckets || generator::has_bucket(*seed))
             && (!only_jobs || generator::plan(*seed, &allowed).has(plan::Workload::Jobs))
+            && (!only_days || skips_days(generator::plan(*seed, &allowed)))
     };
     assert_plans_pass(bug, |n| {
         let seed = match range.clone() {

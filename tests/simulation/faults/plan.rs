@@ -132,7 +132,6 @@ impl Plan {
         !self.steps.iter().any(|it| matches!(it, Step::SetClock(..)))
     }
 
-    /// The topics that the clients write to.
     pub fn has_gaps(&self) -> bool {
         self.has(Workload::ForeignSource) && self.has(Workload::Compaction)
     }
@@ -143,6 +142,7 @@ impl Plan {
         self.seed % 2 == 1 && self.replicas == 3 && self.link.is_none()
     }
 
+    /// The topics that the clients write to.
     pub fn topics(&self) -> Vec<Topic> {
         let of_workload = |workload: &Workload| match workload {
             Workload::Transactions => Some(Topic::Ledger),

@@ -1,14 +1,20 @@
-//! An operator who skips jobs of the share group, and asks how many have ended.
+//! An operator who skips jobs of the share group, asks how many have ended, and reads the dead letters.
 
-use kafka_protocol::messages::DescribeShareGroupOffsetsRequest;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{
+    DescribeShareGroupOffsetsRequest, FetchRequest, ListOffsetsRequest,
+};
 
-use super::client::Client;
+use super::client::{Client, EARLIEST, batches};
 use super::groups::SHARE_GROUP;
 use crate::faults::history::{Account, Skip, Span};
 use crate::faults::plan::{Partition, Topic};
 use crate::faults::wire::{Attempt, Coordinator, check, text};
 use klamm_base::ErrorCode;
+use klamm_base::config::group::dead_letter_topic;
+use klamm_protocol::dead_letter::HEADER_PREFIX;
 use klamm_protocol::jobs::{DescribeJobsRequest, SkipJobRequest};
 use klamm_protocol::share::QueueDetails;
 use klamm_protocol::share_state::Unaccepted;
@@ -78,4 +84,52 @@ pub async fn take_account(client: &mut Client) -> Attempt<()> {
         }
     }
     Ok(())
+}
+
+/// Adds the letters in the default topic of the share group to the history.
+pub async fn read_dead_letters(client: &mut Client) -> Attempt<()> {
+    let name = text(&dead_letter_topic(SHARE_GROUP, None).expect("the default is a topic"));
+    let metadata = client.wire.metadata(client.wire.view.any()).await?;
+    let mut topics = metadata.topics.iter();
+    let Some(topic) = topics.find(|it| it.name.as_deref() == Some(&name)) else {
+        return Ok(());
+    };
+    let leader = client.wire.view.broker(topic.partitions[0].leader_id.0)?;
+    let first = ListOffsetsTopic::default()
+        .with_name(name.clone().into())
+        .with_partitions(vec![
+            ListOffsetsPartition::default().with_timestamp(EARLIEST),
+        ]);
+    let request = ListOffsetsRequest::default()
+        .with_replica_id((-1).into())
+        .with_topics(vec![first]);
+    let response = client.wire.send(leader, 9, &request).await?;
+    check("ListOffsets", response.topics[0].partitions[0].error_code)?;
+    let mut position = response.topics[0].partitions[0].offset;
+    let offset_header = format!("{HEADER_PREFIX}offset");
+    loop {
+        let wanted = FetchPartition::default()
+            .with_fetch_offset(position)
+            .with_partition_max_bytes(1 << 20);
+        let topic = FetchTopic::default()
+            .with_topic(name.clone().into())
+            .with_partitions(vec![wanted]);
+        let request = FetchRequest::default().with_topics(vec![topic]);
+        let mut response = client.wire.send(leader, 12, &request).await?;
+        check("Fetch", response.error_code)?;
+        let result = response.responses[0].partitions.remove(0);
+        check("Fetch", result.error_code)?;
+        let fetched = batches(&result.records.unwrap_or_default())?;
+        let Some(last) = fetched.last() else {
+            return Ok(());
+        };
+        position = last.header.next_offset();
+        for letter in fetched.iter().flat_map(|it| it.records()) {
+            let headers = letter.expect("the checksum is right").headers;
+            let header = headers.iter().find(|it| it.0 == offset_header);
+            let offset = header.and_then(|it| it.1.as_deref()).expect("an offset");
+            let offset = String::from_utf8_lossy(offset).parse().expect("a number");
+            client.recorder.history().dead_letters.insert(offset);
+        }
+    }
 }

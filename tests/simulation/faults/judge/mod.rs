@@ -10,7 +10,7 @@ pub mod status;
 mod table;
 #[cfg(test)]
 mod tests;
-mod unread;
+pub mod unread;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,7 +1,8 @@
-//! The judge's rules for order by key and delivery times.
+//! The judge's rules for order by key, delivery times and dead letters.
 
 use super::*;
 use crate::faults::history::{Account, Delivery, Job, Skip};
+use crate::faults::judge::unread::job_without_letter;
 use crate::faults::plan::Workload;
 
 /// The `nth` record of its kind, which was written at second 0.
@@ -93,4 +94,21 @@ fn jobs_that_have_ended_are_accepted_or_counted() {
     assert_eq!(with_counted(2), "");
     assert!(with_counted(1).contains("3 jobs had ended"));
     assert!(with_counted(3).contains("3 jobs had ended"));
+}
+
+#[test]
+fn rejected_job_needs_a_dead_letter() {
+    let rejected = Delivery {
+        is_rejected: true,
+        ..delivery(Job::Key(1), 0, 1, Some(span(1)))
+    };
+    let offset = rejected.offset;
+    let mut history = History {
+        writes: vec![history(Topic::Queue).writes.remove(0); 1000],
+        deliveries: vec![rejected],
+        ..History::default()
+    };
+    assert_eq!(job_without_letter(&plan(3, Auto), &history), Some(offset));
+    history.dead_letters.insert(offset);
+    assert_eq!(job_without_letter(&plan(3, Auto), &history), None);
 }
