@@ -99,18 +99,14 @@ impl Client {
         Ok(())
     }
 
-    /// The topics that get three replicas without a command; none if the cluster does not tell.
-    pub(crate) async fn growing_topics(&self) -> BTreeSet<TopicId> {
+    /// The topics that get three replicas without a command. `None` if the cluster does not tell.
+    pub(crate) async fn growing_topics(&self) -> Option<BTreeSet<TopicId>> {
         let request = BalanceRequest {
             lists_growing: true,
             ..BalanceRequest::of(Action::Describe)
         };
         let state = timeout(TIMEOUT, self.try_balance(&request)).await;
-        state
-            .into_iter()
-            .flatten()
-            .flat_map(|it| it.growing_topics)
-            .collect()
+        Some(state.ok()?.ok()?.growing_topics.into_iter().collect())
     }
 
     /// The drained nodes; none if the cluster does not tell.

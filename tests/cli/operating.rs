@@ -22,10 +22,13 @@ fn one_replica_becomes_three_and_nodes_can_be_replaced() {
     let status = at.json("cluster status");
     let step = status["next_step"].as_str().unwrap();
     assert!(step.contains("klamm topic replicate orders -r 3"), "{step}");
-    let needed = nodes_with(&status, "may_stop", json!(false));
-    assert!(!needed.is_empty(), "{status}");
-    let question = format!("cluster status --can-stop {}", needed[0]);
-    at.fails(1, &question, &["no other replica in sync: orders-"]);
+    let mut nodes = status["nodes"].as_array().unwrap().iter();
+    let leader = &nodes.find(|it| it["stops_with_it"] != json!([])).unwrap()["id"];
+    let reason = "no other replica in sync: orders-";
+    let question = format!("cluster status --can-fail {leader}");
+    at.fails(1, &question, &[reason]);
+    let answer = at.ok(&format!("cluster status --can-stop {leader}"));
+    assert!(answer.contains(reason), "{answer}");
 
     at.fails(
         1,
@@ -52,7 +55,7 @@ fn one_replica_becomes_three_and_nodes_can_be_replaced() {
     at.fails(1, "topic replicate orders --cancel", &["no replicas"]);
     at.ok(&question);
 
-    let leaving = needed[0] as i32;
+    let leaving = leader.as_i64().unwrap() as i32;
     let remove = format!("cluster remove {leaving}");
     at.fails(
         1,

@@ -46,8 +46,8 @@ pub struct Facts {
     pub leaving: BTreeSet<BrokerId>,
     /// Topics whose `min.insync.replicas` is known to be 1.
     pub min_isr_of_one: BTreeSet<String>,
-    /// Topics that get three replicas without a command.
-    pub growing: BTreeSet<String>,
+    /// Topics that get three replicas without a command. `None` if they are unknown.
+    pub growing: Option<BTreeSet<String>>,
     pub throttles: Vec<Throttle>,
     /// `None` if no replica is being added, or if their rate has no limit.
     pub move_rate: Option<MoveRate>,
@@ -122,6 +122,13 @@ impl Replicated {
 }
 
 impl Facts {
+    /// Whether a user has chosen so few replicas that the partition needs all of them. No waiting changes that.
+    pub fn needs_every_replica(&self, partition: &Replicated) -> bool {
+        let is_chosen = |growing: &BTreeSet<String>| !growing.contains(&*partition.name.topic);
+        partition.replicas.len() <= partition.min_isr
+            && self.growing.as_ref().is_some_and(is_chosen)
+    }
+
     /// Whether a partition that this node leads has much more than each of its in-sync followers.
     pub fn is_ahead_of_followers(&self, id: BrokerId) -> bool {
         const MUCH: i64 = 4 << 20;
@@ -207,8 +214,10 @@ impl Facts {
             };
             (id, node)
         };
-        let topics = metadata.topics.values();
-        let growing = topics.filter(|topic| growing.contains(&topic.id));
+        let growing = growing.map(|ids| {
+            let topics = metadata.topics.values().filter(|it| ids.contains(&it.id));
+            topics.map(|it| it.name.clone()).collect()
+        });
         Ok(Self {
             cluster_id: metadata.cluster_id.clone(),
             nodes: nodes.map(node).collect(),
@@ -217,7 +226,7 @@ impl Facts {
             drained,
             leaving,
             min_isr_of_one: of_one.map(|(topic, _)| topic.clone()).collect(),
-            growing: growing.map(|topic| topic.name.clone()).collect(),
+            growing,
             throttles,
             move_rate,
             arriving: arriving(&metadata),

@@ -79,6 +79,7 @@ pub struct NodeStatus {
     pub out_of_sync: usize,
     /// Bytes that its replicas have to copy until they are in sync; null if unknown.
     pub bytes_behind: Option<i64>,
+    /// Whether a stop interrupts nothing, or only partitions for which a user has chosen too few replicas.
     pub may_stop: bool,
     /// What would stop working without the node.
     pub stops_with_it: Vec<String>,
@@ -220,16 +221,18 @@ fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
     let node = &facts.nodes[&id];
     let hosted = || facts.partitions.iter().filter(|p| p.replicas.contains(&id));
     let out_of_sync = hosted().filter(|p| !p.isr.contains(&id));
-    let mut stops_with_it = if node.fenced {
-        Vec::new()
-    } else {
-        stops_without(facts, &[id])
-    };
+    let (mut stops_with_it, mut must_wait) = (Vec::new(), false);
+    if !node.fenced {
+        stops_with_it = stops_without(facts, hosted(), &[id]);
+        let with_spare = hosted().filter(|p| !facts.needs_every_replica(p));
+        must_wait = !stops_without(facts, with_spare, &[id]).is_empty();
+    }
     let reasons = node.concerns.iter().filter_map(|it| match &*it.kind {
         NO_SUCCESSOR => Some("no follower catches up with some partitions that it leads, so it cannot hand them over"),
         CLOSING_TOPICS => Some("it has not uploaded the end of a deleted topic yet"),
         _ => None,
     });
+    must_wait |= reasons.clone().next().is_some();
     stops_with_it.extend(reasons.map(String::from));
     let role = match &facts.quorum {
         Some(quorum) if quorum.leader == id => "controller",
@@ -258,7 +261,7 @@ fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
         replicas: hosted().count(),
         out_of_sync: count,
         bytes_behind: bytes_behind(facts, id, out_of_sync),
-        may_stop: stops_with_it.is_empty(),
+        may_stop: !must_wait,
         stops_with_it,
     }
 }
@@ -454,8 +457,10 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
         &format!("some replicas are not in sync{AVAILABLE}")
     } else if nodes.len() == 1 {
         "everything works, but no other node takes over if this one stops"
-    } else if needed.is_empty() {
+    } else if nodes.iter().all(|node| node.stops_with_it.is_empty()) {
         "everything works, and any one node may stop"
+    } else if needed.is_empty() {
+        "everything works, and any one node may stop, but that interrupts topics with too few replicas"
     } else if needed.len() == nodes.len() {
         "everything works, but no node may stop"
     } else {
@@ -581,9 +586,13 @@ fn wait_for_replicas(facts: &Facts) -> String {
 fn step_towards_replicas(facts: &Facts) -> Option<String> {
     let is_few = |p: &&Replicated| !p.internal && p.replication_factor < SAFE_REPLICAS;
     let few = facts.partitions.iter().filter(is_few);
-    let (growing, few): (BTreeSet<&str>, BTreeSet<&str>) = few
-        .map(|p| &*p.name.topic)
-        .partition(|topic| facts.growing.contains(*topic));
+    let (growing, few): (BTreeSet<&str>, BTreeSet<&str>) =
+        few.map(|p| &*p.name.topic).partition(|topic| {
+            facts
+                .growing
+                .as_ref()
+                .is_some_and(|all| all.contains(*topic))
+        });
     let raise = format!("`klamm cluster rebalance --raise {SAFE_REPLICAS}`");
     let condition = if few.is_empty() {
         String::new()

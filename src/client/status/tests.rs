@@ -107,6 +107,28 @@ fn nodes_may_stop_if_everything_works_without_them() {
 }
 
 #[test]
+fn chosen_replication_factor_blocks_no_stop() {
+    for (partitions, is_growing, expected) in [
+        (
+            &["1/1/1", "23/23/2", "123/123/3"][..],
+            false,
+            &[1, 2, 3][..],
+        ),
+        (&["1/1/1"], true, &[2, 3]),
+        // Waiting helps in these.
+        (&["1/1/1", "123/12/2"], false, &[3]),
+        (&["12/1/1"], false, &[2, 3]),
+    ] {
+        let mut facts = facts("1 2 3", partitions);
+        facts.growing = Some(is_growing.then(|| "t".into()).into_iter().collect());
+        let status = judge(&facts);
+        assert_eq!(stoppable(&status), expected, "{partitions:?}");
+        assert!(!status.nodes[0].stops_with_it.is_empty());
+        assert!(!status.summary.ends_with("any one node may stop."));
+    }
+}
+
+#[test]
 fn problems_say_what_and_why() {
     let status = judge(&facts("1 2 3!", &["123/12/2", "3/3/1", "13/1/2"]));
     let messages: Vec<&str> = status.problems.iter().map(|p| &*p.message).collect();
@@ -455,7 +477,7 @@ fn topics_that_grow_with_the_cluster_need_no_command() {
         ("1 2 3", "The cluster adds them"),
     ] {
         let mut facts = facts(nodes, &["1/1/1"]);
-        facts.growing.insert("t".into());
+        facts.growing = Some(["t".into()].into());
         let step = judge(&facts).next_step.unwrap();
         assert!(step.contains(words), "{step}");
         assert!(

@@ -48,7 +48,8 @@ impl Tolerance {
         }
         let rack = |(name, nodes): (&str, Vec<BrokerId>)| {
             let running = nodes.iter().copied().filter(|id| !facts.nodes[id].fenced);
-            let stops_with_it = stops_without(facts, &running.collect::<Vec<_>>());
+            let stops_with_it =
+                stops_without(facts, &facts.partitions, &running.collect::<Vec<_>>());
             RackStatus {
                 name: name.to_owned(),
                 nodes,
@@ -71,8 +72,12 @@ fn majority(quorum: &Quorum) -> usize {
     quorum.voters.len() / 2 + 1
 }
 
-/// What would stop working without these nodes.
-pub(super) fn stops_without(facts: &Facts, failed: &[BrokerId]) -> Vec<String> {
+/// What would stop working without these nodes, in the cluster and in these of its partitions.
+pub(super) fn stops_without<'a>(
+    facts: &Facts,
+    partitions: impl IntoIterator<Item = &'a Replicated>,
+    failed: &[BrokerId],
+) -> Vec<String> {
     let mut reasons = Vec::new();
     if facts.hides_topics {
         reasons.push("it may be needed for topics that this user may not describe".into());
@@ -82,7 +87,7 @@ pub(super) fn stops_without(facts: &Facts, failed: &[BrokerId]) -> Vec<String> {
         Some(quorum) => quorum_without(quorum, failed),
     });
     let (mut offline, mut short) = (Vec::new(), Vec::new());
-    for partition in &facts.partitions {
+    for partition in partitions {
         match partition
             .isr
             .iter()

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 use crate::error::{CliError, Result};
 use crate::output::Format;
 use klamm_base::ids::BrokerId;
+use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_client::status::facts::{Facts, waiting_nodes};
 use klamm_client::status::judgement::{RECOVER, Status, judge};
@@ -26,7 +27,7 @@ const NOTICING_LAG: Duration = Duration::from_secs(4);
 #[command(
     after_help = "The exit code is 1 if the cluster has a problem. Partitions that move to other nodes, and topics that the user may not describe, are listed as problems but do not change the exit code. Neither do warnings. For more than 12 nodes, the text is shortened to what needs attention.
 
-A node may stop if all partitions can still be read and written without it, and the cluster can still be changed. With --can-stop, the exit code is 0 if the node may stop, and 1 if not. A loop can thus restart one node after the other.
+A node may fail if all partitions can still be read and written without it, and the cluster can still be changed. It may also stop if that interrupts only topics for which you have chosen too few replicas. With --can-stop and --can-fail, the exit code is 0 for yes, and 1 for no. A loop can thus restart one node after the other, or replace their disks.
 
 Examples:
   klamm cluster status
@@ -37,8 +38,11 @@ pub struct StatusCommand {
     /// Only say whether this node may stop now
     #[arg(long, value_name = "ID")]
     can_stop: Option<BrokerId>,
+    /// Only say whether this node and its disks may be lost now
+    #[arg(long, value_name = "ID", conflicts_with = "can_stop")]
+    can_fail: Option<BrokerId>,
     /// List all nodes and problems of a large cluster
-    #[arg(long, conflicts_with = "can_stop")]
+    #[arg(long, conflicts_with_all = ["can_stop", "can_fail"])]
     all: bool,
 }
 
@@ -46,30 +50,36 @@ impl StatusCommand {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         wait_for_a_serving_node(client).await?;
         let mut facts = Facts::collect(client).await?;
-        if self
-            .can_stop
-            .is_some_and(|id| facts.is_ahead_of_followers(id))
-        {
+        let asked = self.can_stop.or(self.can_fail);
+        if asked.is_some_and(|id| facts.is_ahead_of_followers(id)) {
             sleep(NOTICING_LAG).await;
             facts = Facts::collect(client).await?;
         }
         let status = judge(&facts);
-        let Some(id) = self.can_stop else {
+        let Some(id) = asked else {
             format.print(&status, || text::of(&status, self.all))?;
             return verdict(&status);
         };
         let node = status.nodes.iter().find(|node| node.id == id);
         let node = node.ok_or(ClientError::UnknownBroker(id))?;
-        if node.may_stop || format.is_json() {
-            format.print(node, || format!("Node {id} may stop.\n"))?;
+        let reasons = node.stops_with_it.join("; ");
+        let (is_allowed, verb) = match self.can_fail {
+            Some(_) => (reasons.is_empty(), "fail"),
+            None => (node.may_stop, "stop"),
+        };
+        if is_allowed || format.is_json() {
+            format.print(node, || match reasons.is_empty() {
+                true => format!("Node {id} may {verb}.\n"),
+                false => format!(
+                    "Node {id} may stop, but keep its data: {}.\n",
+                    escaped(&reasons)
+                ),
+            })?;
         }
-        match node.may_stop {
+        match is_allowed {
             true => Ok(()),
             false => Err(CliError::failed_with_tip(
-                format!(
-                    "node {id} should not stop now: {}",
-                    node.stops_with_it.join("; ")
-                ),
+                format!("node {id} should not {verb} now: {reasons}"),
                 "'klamm cluster status' shows what to do",
             )),
         }
