@@ -29,11 +29,14 @@ pub async fn run(broker: Arc<Broker>, client: Arc<Client>, stop: CancellationTok
                 false => Duration::from_millis(interval.max(1000) as u64),
             };
             sleep(STEP.min(interval)).await;
-            if broker.clock.mono().since(last) >= interval {
+            let is_due = broker.clock.mono().since(last) >= interval;
+            if is_due {
                 last = broker.clock.mono();
+            }
+            if is_due || broker.holds.is_outdated() {
                 let mut round = broker.begin_retention_round().await;
                 add_dead_letters(&broker, &client, &mut round).await;
-                broker.end_retention_round(round).await;
+                broker.end_retention_round(round, is_due).await;
             }
             broker.make_room_for_replicas().await;
         }

@@ -48,6 +48,26 @@ fn empty_and_added_partitions_begin_at_their_first_record() {
         cluster.wait_until_in_sync("__consumer_offsets", 3);
     }
 
+    cluster.runs("topic delete-records t:3 --offset 1 --yes");
+    assert_eq!(offsets(&cluster, 0, "billing"), [1, -1, 0, 1]);
+
     cluster.runs("group delete billing");
     assert_eq!(offsets(&cluster, 0, "billing"), [-1; 4]);
+}
+
+#[test]
+fn partition_without_a_leader_gets_its_start_at_a_later_commit() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.runs("topic create t --replica-assignment 1,2,3,1");
+    write(&cluster, 0);
+    commit(&cluster, "other", "t", 1);
+    cluster.wait_until_in_sync("__consumer_offsets", 3);
+    cluster.nodes[2].stop();
+    commit(&cluster, "billing", "t", 1);
+    assert_eq!(offsets(&cluster, 0, "billing"), [1, 0, -1, 0]);
+    cluster.nodes[2].start_again();
+    cluster.wait_for("a start in all partitions", || {
+        cluster.coordinator(0, "billing").commit("billing", "t", 1);
+        (offsets(&cluster, 0, "billing") == [1, 0, 0, 0]).then_some(())
+    });
 }

@@ -364,6 +364,10 @@ fn follow_topic(
         }
     };
     count_isr_changes(broker, old, topic, &numbers);
+    let is_created = is_new && old.topic_by_id(topic.id).is_none();
+    if !applied.elected.is_empty() && !is_created {
+        broker.holds.invalidate();
+    }
     broker
         .replication
         .following

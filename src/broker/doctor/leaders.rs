@@ -32,12 +32,13 @@ pub struct Question {
 }
 
 impl Broker {
+    /// Leaves out the questions that have an answer.
     pub(crate) async fn ask_leaders(self: &Arc<Self>, questions: &mut Questions) {
         let image = self.metadata.image().clone();
         let mut by_node = BTreeMap::<BrokerId, Vec<_>>::new();
         for (id, partitions) in questions.iter_mut() {
             let topic = image.topic_by_id(*id);
-            for (number, question) in partitions {
+            for (number, question) in partitions.iter_mut().filter(|(_, it)| it.log.is_none()) {
                 let registration = topic.and_then(|it| it.partition(*number));
                 let Some(registration) = registration.filter(|it| it.has_leader()) else {
                     continue;

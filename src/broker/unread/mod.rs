@@ -17,6 +17,7 @@ mod starts;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
@@ -37,7 +38,21 @@ use klamm_storage::Clearance;
 
 /// The partitions of this leader that keep expired records, as the last round has found them.
 #[derive(Default)]
-pub struct Holds(Mutex<BTreeMap<PartitionId, Hold>>);
+pub struct Holds {
+    all: Mutex<BTreeMap<PartitionId, Hold>>,
+    is_outdated: AtomicBool,
+}
+
+impl Holds {
+    /// Asks for an early round. A new leader must know its holds before a disk needs their space.
+    pub fn invalidate(&self) {
+        self.is_outdated.store(true, Relaxed);
+    }
+
+    pub fn is_outdated(&self) -> bool {
+        self.is_outdated.load(Relaxed)
+    }
+}
 
 /// The partitions with expired records, and what is known of their readers.
 pub struct Round {
@@ -69,6 +84,7 @@ impl Broker {
 
     /// Finds the expired records, and asks the coordinators which groups need them.
     pub async fn begin_retention_round(self: &Arc<Self>) -> Round {
+        self.holds.is_outdated.store(false, Relaxed);
         let broker = self.clone();
         let mut round = Round {
             expired: blocking(move || broker.find_expired()).await,
@@ -84,6 +100,7 @@ impl Broker {
             }
         }
         if !found.is_complete {
+            self.holds.invalidate();
             (round.expired.values_mut()).for_each(|hold| hold.add_reader(None, 0));
         }
         round.queues = found.queues;
@@ -93,6 +110,7 @@ impl Broker {
     fn find_expired(&self) -> BTreeMap<PartitionId, Hold> {
         let mut expired = BTreeMap::new();
         let Some(now) = self.deletion_time().filter(|_| self.knows_defaults()) else {
+            self.holds.invalidate();
             return expired;
         };
         self.each_partition(|partition| {
@@ -102,8 +120,8 @@ impl Broker {
         expired
     }
 
-    /// Deletes the expired records that no group needs, and remembers the others.
-    pub async fn end_retention_round(self: &Arc<Self>, round: Round) {
+    /// Remembers the expired records that groups need. With `deletes`, it deletes the others.
+    pub async fn end_retention_round(self: &Arc<Self>, round: Round, deletes: bool) {
         let (broker, mut expired) = (self.clone(), round.expired);
         let holds = blocking(move || {
             for (id, hold) in &mut expired {
@@ -111,12 +129,14 @@ impl Broker {
                     hold.pass_markers(|offset| partition.first_record_from(offset));
                 }
             }
-            broker.clear(expired.iter().map(|(id, hold)| (*id, hold.clearance())));
+            if deletes {
+                broker.clear(expired.iter().map(|(id, hold)| (*id, hold.clearance())));
+            }
             expired.retain(|_, hold| hold.keeps_records());
             expired
         });
         let holds = holds.await;
-        *self.holds.0.lock() = holds;
+        *self.holds.all.lock() = holds;
     }
 
     /// Blocks on the disks, and may wait for the controller.
@@ -138,10 +158,15 @@ impl Broker {
 
     /// For each partition that this broker leads, the groups that hold most of its expired records.
     pub(crate) fn held_records(&self) -> Vec<HeldRecords> {
-        let holds = self.holds.0.lock().clone();
+        let holds = self.holds.all.lock().clone();
         let mut all = Vec::new();
         for (id, hold) in &holds {
-            let Some(partition) = self.hosted(*id).filter(|it| it.led_since().is_ok()) else {
+            let keeps =
+                |it: &Arc<Partition>| it.with_log(|log| log.config().keeps_unread()) == Some(true);
+            let Some(partition) = self
+                .hosted(*id)
+                .filter(|it| it.led_since().is_ok() && keeps(it))
+            else {
                 continue;
             };
             all.extend(hold.shares().map(|(group, offsets, bytes)| HeldRecords {

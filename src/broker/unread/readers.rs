@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use super::holds::READERS_MAX;
 use crate::Broker;
 use klamm_base::ErrorCode;
+use klamm_base::config::group::dead_letter_topic;
 use klamm_base::coordinator_topics::CONSUMER_OFFSETS;
 use klamm_base::ids::{BrokerId, Offset, TopicId};
 use klamm_base::metadata::MetadataImage;
@@ -121,7 +122,7 @@ impl Broker {
         }
         let queues = census.groups.iter();
         let queues =
-            queues.filter_map(|it| self.awaited_queue(it, &inquiry.metadata, &inquiry.partitions));
+            queues.flat_map(|it| self.awaited_queues(it, &inquiry.metadata, &inquiry.partitions));
         FindReadersResponse {
             topics: ByTopic::group(by_partition(&census.groups)),
             queues: queues.collect(),
@@ -129,22 +130,30 @@ impl Broker {
         }
     }
 
-    fn awaited_queue(
+    /// Letters may still wait in the default topic after the group has got another one.
+    fn awaited_queues(
         &self,
         group: &GroupFacts,
         image: &MetadataImage,
         asked: &BTreeMap<TopicId, BTreeSet<i32>>,
-    ) -> Option<AwaitedQueue> {
+    ) -> Vec<AwaitedQueue> {
         if group.readers != Readers::Share || group.topics.iter().any(|it| !it.is_wanted) {
-            return None;
+            return Vec::new();
         }
         let config = self.effective.share_group(image, &group.id);
-        let letters = image.topic(&config.dead_letter_topic_of(&group.id)?)?;
-        (asked.contains_key(&letters.id) || !group.topics.is_empty()).then(|| AwaitedQueue {
+        let default = dead_letter_topic(&group.id, None);
+        let names = config
+            .chosen_dead_letter_topic()
+            .into_iter()
+            .chain(default.as_deref());
+        let topics = names.filter_map(|name| image.topic(name));
+        let topics = topics.filter(|it| asked.contains_key(&it.id) || !group.topics.is_empty());
+        let queues = topics.map(|letters| AwaitedQueue {
             group: owned(&group.id),
             dead_letter_topic: owned(&letters.name),
             topics: group.topics.iter().map(|it| it.id).collect(),
-        })
+        });
+        queues.collect()
     }
 }
 

@@ -25,7 +25,7 @@ impl Broker {
     pub async fn make_room_for_replicas(self: &Arc<Self>) {
         let image = self.metadata.image().clone();
         let mut by_node = BTreeMap::<BrokerId, Vec<PartitionId>>::new();
-        for id in self.holds.0.lock().keys() {
+        for id in self.holds.all.lock().keys() {
             let partition = image.topic_by_id(id.0).and_then(|it| it.partition(id.1));
             let led = partition.filter(|it| it.leader == self.id);
             for replica in led.iter().flat_map(|it| it.replicas.iter()) {
@@ -45,7 +45,7 @@ impl Broker {
             (it.missing_bytes.max(0) as u64, partitions.collect())
         }));
         let clearances = {
-            let mut holds = self.holds.0.lock();
+            let mut holds = self.holds.all.lock();
             let changed = give_up(&mut holds, &shortages).into_iter();
             let clearances = Vec::from_iter(changed.map(|id| (id, holds[&id].clearance())));
             holds.retain(|_, hold| hold.keeps_records());

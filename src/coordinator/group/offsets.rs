@@ -269,7 +269,7 @@ impl Offsets {
 }
 
 fn start_bytes(start: &TopicStart) -> usize {
-    OFFSET_BYTES + size_of_val(&*start.offsets)
+    OFFSET_BYTES + size_of_val(&*start.offsets) + size_of_val(&*start.unknown)
 }
 
 /// If both ids are known and differ, the topic was deleted and created again.

@@ -112,14 +112,23 @@ pub enum Sender {
 #[derive(Clone, Debug, PartialEq)]
 pub struct CommitOutcome<R> {
     pub response: R,
-    /// The topics in which the group has no [start](TopicStart) yet.
-    pub first_in: Vec<TopicId>,
+    pub missing_starts: Vec<MissingStart>,
+}
+
+/// A topic in which the [start](TopicStart) of a group is missing or incomplete.
+#[derive(Clone, Debug, PartialEq)]
+pub struct MissingStart {
+    pub topic: TopicId,
+    /// The partitions that an incomplete one lacks.
+    pub unknown: Option<Vec<i32>>,
 }
 
 impl<R> CommitOutcome<R> {
     pub fn refused(response: R) -> Self {
-        let first_in = Vec::new();
-        Self { response, first_in }
+        Self {
+            response,
+            missing_starts: Vec::new(),
+        }
     }
 }
 
@@ -168,7 +177,7 @@ pub enum GroupRequest {
         require_stable: bool,
         metadata: Arc<MetadataImage>,
     },
-    /// Follows a commit that is the group's [first](CommitOutcome::first_in) in these topics.
+    /// Follows a commit that has reported a [`MissingStart`] for these topics.
     StoreStarts {
         group: StrBytes,
         starts: Vec<(StrBytes, TopicStart)>,

@@ -59,15 +59,15 @@ pub fn handle(cx: &Context, mut request: OffsetCommitRequest) -> Reply<OffsetCom
     Reply::later(async move {
         let CommitOutcome {
             mut response,
-            first_in,
+            missing_starts,
         } = answer.await;
-        if !first_in.is_empty() {
+        if !missing_starts.is_empty() {
             let committed = response.topics.iter().flat_map(|topic| {
                 let stored = topic.partitions.iter().filter(|it| it.error_code == 0);
                 stored.map(|it| (topic.topic_id, it.partition_index))
             });
             let committed = committed.collect();
-            Box::pin(broker.store_starts(group, first_in, committed)).await;
+            Box::pin(broker.store_starts(group, missing_starts, committed)).await;
         }
         let committed = response
             .topics

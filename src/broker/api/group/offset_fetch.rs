@@ -87,6 +87,9 @@ pub fn handle(cx: &Context, request: OffsetFetchRequest) -> Reply<OffsetFetchRes
     let session = cx.session.clone();
     Reply::later(async move {
         let mut groups = join_many(answers).await;
+        for group in &mut groups {
+            session.broker.raise_starts(group).await;
+        }
         if version < GROUPS_SINCE {
             return single_response(groups.remove(0), version);
         }

@@ -72,10 +72,13 @@ pub fn handle(cx: &Context, mut request: TxnOffsetCommitRequest) -> Reply<TxnOff
                 let (groups, group) = (&broker.groups, request.group_id.0.clone());
                 let ids = topic_ids.clone();
                 let outcome = groups.commit_transactional_offsets(version, request, ids, guard);
-                let CommitOutcome { response, first_in } = outcome.await;
-                if !first_in.is_empty() {
+                let CommitOutcome {
+                    response,
+                    missing_starts,
+                } = outcome.await;
+                if !missing_starts.is_empty() {
                     // The transaction may still be aborted, so its partitions are looked at, too.
-                    Box::pin(broker.store_starts(group, first_in, BTreeSet::new())).await;
+                    Box::pin(broker.store_starts(group, missing_starts, BTreeSet::new())).await;
                 }
                 response
             }

@@ -26,6 +26,8 @@ fields! {
         partitions: i32,
         /// Sorted. The ends of the partitions that were empty, and −1 where a user has deleted the offset.
         offsets: Vec<PartitionStart>,
+        /// Sorted. The partitions whose leaders have not answered yet.
+        unknown: Vec<i32>,
     }
 
     PartitionStart {
@@ -43,9 +45,22 @@ impl TopicStart {
         }
     }
 
+    /// Adds what the leaders of the unknown partitions have answered later.
+    pub fn complete(&mut self, later: &Self) {
+        let is_answered = |it: &mut i32| later.unknown.binary_search(it).is_err();
+        let answered = Vec::from_iter(self.unknown.extract_if(.., is_answered));
+        let empty = later
+            .offsets
+            .iter()
+            .filter(|it| answered.binary_search(&it.partition).is_ok());
+        self.offsets.extend(empty.cloned());
+        self.offsets.sort_by_key(|it| it.partition);
+    }
+
     /// Leaves the partition to `auto.offset.reset`.
     pub fn forget(&mut self, partition: i32) {
         let offset = -1;
+        self.unknown.retain(|it| *it != partition);
         match self.find(partition) {
             Ok(at) => self.offsets[at].offset = offset,
             Err(at) if partition >= self.partitions => {

@@ -289,12 +289,19 @@ impl GroupShard {
                     .into(),
             );
         }
-        let first_in = self.without_start(&records);
+        let missing_starts = self.missing_starts(&records);
         self.commits_keep_alive(at, group_id, committer.member_id);
         self.schedule_expiry_of_commit(at, expire_timestamp);
         Effects {
             write: Write::Records(records),
-            replies: vec![(id, CommitOutcome { response, first_in }.into())],
+            replies: vec![(
+                id,
+                CommitOutcome {
+                    response,
+                    missing_starts,
+                }
+                .into(),
+            )],
         }
     }
 
@@ -407,7 +414,7 @@ impl GroupShard {
                 .into(),
             );
         }
-        let first_in = self.without_start(&records);
+        let missing_starts = self.missing_starts(&records);
         self.schedule_expiry_check(at);
         let producer = Producer {
             id: request.producer_id.0,
@@ -419,7 +426,14 @@ impl GroupShard {
                 records,
                 guard,
             },
-            replies: vec![(id, CommitOutcome { response, first_in }.into())],
+            replies: vec![(
+                id,
+                CommitOutcome {
+                    response,
+                    missing_starts,
+                }
+                .into(),
+            )],
         }
     }
 }

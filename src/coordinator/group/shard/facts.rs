@@ -64,11 +64,23 @@ impl GroupShard {
                 Group::Share(group) => share_positions(group, metadata),
                 _ => self.committed_positions(id, metadata, true, is_asked),
             };
+            let subscribed = group.subscribed_topics();
+            if group.has_consumers() && !matches!(group, Group::Share(_)) {
+                let subscribed = subscribed.iter().filter_map(|name| metadata.topic(name));
+                let known = topics.iter().filter_map(|it| metadata.topic_by_id(it.id));
+                for topic in Vec::from_iter(subscribed.chain(known)) {
+                    if let Some(asked) = inquiry.partitions.get(&topic.id) {
+                        add_uncommitted(&mut topics, topic.id, &topic.name, asked.iter().copied());
+                    }
+                }
+                // Without an offset, a consumer may need all records.
+                let positions = topics.iter_mut().flat_map(|it| &mut it.positions);
+                positions.for_each(|it| it.offset = it.offset.or(Some(0)));
+            }
             topics.retain(|topic| is_asked(topic.id));
             if topics.is_empty() && !(is_awaited && matches!(group, Group::Share(_))) {
                 return None;
             }
-            let subscribed = group.subscribed_topics();
             for topic in &mut topics {
                 let asked = &inquiry.partitions[&topic.id];
                 topic.positions.retain(|it| asked.contains(&it.partition));

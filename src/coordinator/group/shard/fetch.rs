@@ -27,6 +27,11 @@ pub fn no_offset(partition: i32, error: Option<ErrorCode>) -> OffsetFetchRespons
         .with_error_code(error.map_or(0, |error| error.code()))
 }
 
+/// Whether the offset is the start of the group, and no committed one. Only those have null metadata.
+pub fn is_start(partition: &OffsetFetchResponsePartitions) -> bool {
+    partition.metadata.is_none()
+}
+
 /// The response for a group that cannot be read. Version 1 can return errors only per partition.
 pub fn group_error(
     request: &OffsetFetchRequestGroup,
@@ -90,8 +95,12 @@ impl GroupShard {
                 match committed.filter(|committed| self.counts_for(committed, topic_id)) {
                     None => {
                         let start = self.valid_start(group, topic, topic_id);
-                        let offset = start.and_then(|start| start.offset(partition));
-                        no_offset(partition, None).with_committed_offset(offset.unwrap_or(-1))
+                        match start.and_then(|start| start.offset(partition)) {
+                            Some(offset) => (no_offset(partition, None)
+                                .with_committed_offset(offset))
+                            .with_metadata(None),
+                            None => no_offset(partition, None),
+                        }
                     }
                     Some(committed @ Committed { value, .. }) => {
                         OffsetFetchResponsePartitions::default()

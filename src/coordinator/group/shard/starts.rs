@@ -2,7 +2,7 @@
 //! (decision 0079). Pure.
 //!
 //! A commit reports the topics without a start. Its handler asks their leaders, and stores the starts before it
-//! responds. A start counts only for partitions without a committed offset.
+//! responds. If a leader does not answer, later commits ask again. A start counts only for partitions without a committed offset.
 
 use std::collections::BTreeSet;
 
@@ -13,14 +13,13 @@ use super::group::Group;
 use crate::group::is_progress_group;
 use crate::group::record::start::TopicStart;
 use crate::group::record::{Record, fits};
-use crate::group::request::GroupResponse;
+use crate::group::request::{GroupResponse, MissingStart};
 use crate::shard::{At, Effects, RequestId, Write};
 use klamm_base::ids::{Offset, TopicId};
 use klamm_base::metadata::TopicImage;
 
 impl GroupShard {
-    /// The topics of these commits in which the group has no start yet.
-    pub(super) fn without_start(&self, commits: &[Record]) -> Vec<TopicId> {
+    pub(super) fn missing_starts(&self, commits: &[Record]) -> Vec<MissingStart> {
         let (mut topics, mut previous) = (Vec::new(), TopicId::nil());
         for record in commits {
             if let Record::OffsetCommit {
@@ -28,11 +27,15 @@ impl GroupShard {
                 value: Some(value),
             } = record
                 && std::mem::replace(&mut previous, value.topic_id) != value.topic_id
-                && (self.offsets.start(&key.group, &key.topic, value.topic_id)).is_none()
+                && let start = self.offsets.start(&key.group, &key.topic, value.topic_id)
+                && start.is_none_or(|it| !it.unknown.is_empty())
                 && !value.is_copied
                 && !is_progress_group(&key.group)
             {
-                topics.push(value.topic_id);
+                topics.push(MissingStart {
+                    topic: value.topic_id,
+                    unknown: start.map(|it| it.unknown.clone()),
+                });
             }
         }
         topics
@@ -49,11 +52,12 @@ impl GroupShard {
         // The group may have been deleted since its commit.
         let has_offsets =
             self.offsets.committed().group(group).is_some() || self.offsets.is_group_pending(group);
-        let is_new = |(topic, start): &(StrBytes, TopicStart)| {
-            has_offsets && self.offsets.start(group, topic, start.topic_id).is_none()
-        };
-        let records = starts.into_iter().filter(is_new);
-        let records = records.map(|(topic, start)| fitting(at, group, &topic, start));
+        let records = starts.into_iter().filter_map(|(topic, found)| {
+            let before = self.offsets.start(group, &topic, found.topic_id);
+            let mut start = before.unwrap_or(&found).clone();
+            start.complete(&found);
+            (has_offsets && before != Some(&start)).then(|| fitting(at, group, &topic, start))
+        });
         Effects {
             write: Write::Records(records.collect()),
             replies: vec![(id, GroupResponse::Done(()))],
@@ -135,9 +139,11 @@ impl GroupShard {
 fn fitting(at: &At, group: &StrBytes, topic: &StrBytes, mut start: TopicStart) -> Record {
     loop {
         let record = Record::start(group, topic, Some(start.clone()));
-        if start.offsets.is_empty() || fits(at, [&record].into_iter()) {
+        let is_least = start.offsets.is_empty() && start.unknown.is_empty();
+        if is_least || fits(at, [&record].into_iter()) {
             return record;
         }
+        start.unknown.truncate(start.unknown.len() / 2);
         start.offsets.truncate(start.offsets.len() / 2);
     }
 }

@@ -47,15 +47,23 @@ impl World {
 
     /// Commits offset 5 of partition 0, and stores the start as the handler does. Partition 2 is empty, at offset 7.
     fn commit_first(&mut self) -> bool {
+        self.commit_with_answers(&[(2, 7)], &[])
+    }
+
+    /// Returns whether the handler had to ask the leaders.
+    fn commit_with_answers(&mut self, empty: &[(i32, i64)], unknown: &[i32]) -> bool {
         let row = OffsetCommitRequestPartition::default().with_committed_offset(5);
-        let Some(&topic_id) = self.commit_row(row).first_in.first() else {
+        let Some(missing) = self.commit_row(row).missing_starts.pop() else {
             return false;
         };
-        let (partition, offset) = (2, 7);
+        let offsets = empty
+            .iter()
+            .map(|&(partition, offset)| PartitionStart { partition, offset });
         let start = TopicStart {
-            topic_id,
+            topic_id: missing.topic,
+            unknown: unknown.into(),
             partitions: self.metadata.topic("t").unwrap().partitions.len() as i32,
-            offsets: vec![PartitionStart { partition, offset }],
+            offsets: offsets.collect(),
         };
         let (group, starts) = (self.group.clone(), vec![(text("t"), start)]);
         self.call::<()>(GroupRequest::StoreStarts { group, starts });
@@ -64,9 +72,10 @@ impl World {
 
     /// The offsets of `t` from which retention keeps records for the group.
     fn awaited(&mut self) -> Vec<(i32, i64)> {
-        let topic = self.metadata.topic("t").unwrap().id;
+        let topic = self.metadata.topic("t").unwrap();
+        let all = BTreeSet::from_iter(0..topic.partitions.len() as i32);
         let census: Census = self.call(GroupRequest::Readers(ReadersInquiry {
-            partitions: Arc::new(BTreeMap::from([(topic, BTreeSet::from_iter(0..9))])),
+            partitions: Arc::new(BTreeMap::from([(topic.id, all)])),
             metadata: self.metadata.clone(),
         }));
         let topics = census.groups.iter().flat_map(|it| &it.topics);
@@ -98,6 +107,27 @@ fn only_empty_and_added_partitions_begin_at_their_first_record() {
 }
 
 #[test]
+fn later_commits_ask_again_for_a_partition_whose_leader_has_not_answered() {
+    let mut world = World::with_topic();
+    assert!(world.commit_with_answers(&[(2, 7)], &[1]));
+    assert_eq!(world.run("restart; fetch t1"), "fetch: t1=-1");
+    assert!(world.commit_with_answers(&[], &[1]));
+    assert!(world.commit_with_answers(&[(1, 3), (2, 9)], &[]));
+    assert!(!world.commit_first());
+    assert_eq!(world.awaited(), [(0, 5), (1, 3), (2, 7)]);
+    world.assert_durable();
+}
+
+#[test]
+fn subscriber_without_an_offset_needs_all_records() {
+    let mut world = World::with_topic();
+    world.run("join a v3; wait 3s; sync a a=1");
+    assert_eq!(world.awaited(), [(0, 0), (1, 0), (2, 0)]);
+    world.run("commit a t1=5; leave a; restart");
+    assert_eq!(world.awaited(), [(0, 0), (1, 5), (2, 0)]);
+}
+
+#[test]
 fn starts_are_listed_only_for_groups_whose_members_get_all_partitions() {
     let mut world = World::with_topic();
     world.commit_first();
@@ -125,16 +155,17 @@ fn deleted_offsets_have_no_start() {
 #[test]
 fn retention_waits_for_35_days_after_the_last_member_or_commit() {
     let mut world = World::with_topic();
-    world.run("commit - t0=5; wait 34d; restart");
-    assert_eq!(world.awaited(), [(0, 5)]);
+    world.run("commit - t0=5 t1=6 t2=7; wait 34d; restart");
+    let all = [(0, 5), (1, 6), (2, 7)];
+    assert_eq!(world.awaited(), all);
     world.run("wait 2d");
     assert_eq!(world.awaited(), []);
     world.run("join a v3; wait 3s; sync a a=1");
-    assert_eq!(world.awaited(), [(0, 5)]);
+    assert_eq!(world.awaited(), all);
     world.run("leave a; wait 34d");
     world.compact();
     world.run("restart");
-    assert_eq!(world.awaited(), [(0, 5)]);
+    assert_eq!(world.awaited(), all);
     // Its members read another topic now.
     world.run("join b v3 topics u; wait 3s; sync b b=1");
     assert_eq!(world.awaited(), []);
