@@ -140,8 +140,15 @@ impl Family {
             && !self.name().starts_with("log.local.")
     }
 
+    /// The key that has precedence, with its value.
+    fn first_set_in<'a>(&self, values: &'a Overrides) -> Option<(&'a String, &'a String)> {
+        self.keys
+            .iter()
+            .find_map(|key| values.get_key_value(key.name))
+    }
+
     fn is_set_in(&self, values: &Overrides) -> bool {
-        self.keys.iter().any(|key| values.contains_key(key.name))
+        self.first_set_in(values).is_some()
     }
 
     /// Applies the precedence of [`Settings`]. Invalid values, from another version, are ignored.
@@ -318,7 +325,7 @@ impl Settings {
 pub struct Forgotten {
     /// As it was set: `log.retention.hours=-1`.
     pub before: String,
-    /// The default that would apply instead: `log.retention.ms=604800000`.
+    /// The value that would apply instead: `log.retention.ms=604800000`.
     pub instead: String,
 }
 
@@ -336,14 +343,16 @@ impl Settings {
             };
             family.candidate(&node, &dynamic_default)
         };
-        let left_out = families().filter(|it| it.limits_data() && !it.is_set_in(&own));
-        let forgotten = left_out.filter_map(|family| {
-            let set = |key: &Synonym| published.get_key_value(key.name);
-            let (key, value) = family.keys.iter().find_map(set)?;
+        let forgotten = families().filter(Family::limits_data).filter_map(|family| {
+            let (key, value) = family.first_set_in(published)?;
+            // A key in a coarser unit may apply now. It is no new choice if the other one has hidden it before.
+            let is_chosen = (family.first_set_in(&own))
+                .is_some_and(|(other, value)| other == key || published.get(other) != Some(value));
             let both = [candidate(&family, published), candidate(&family, &own)];
             let keeps_most = family.rule().combine(&both)?.value;
             let now = &both[1];
-            (now.source == Source::Default && keeps_most != now.value).then(|| Forgotten {
+            let is_static = matches!(now.source, Source::Default | Source::StaticBroker);
+            (!is_chosen && is_static && keeps_most != now.value).then(|| Forgotten {
                 before: format!("{key}={value}"),
                 instead: format!("{}={}", family.name(), now.value),
             })
@@ -352,9 +361,18 @@ impl Settings {
     }
 
     /// Whether a later start could delete data sooner by leaving out a config of this one.
-    pub fn keeps_more_than_defaults(&self) -> bool {
+    pub fn can_be_forgotten(&self) -> bool {
         let own = self.shared_values();
+        let has_two_units = |family: Family| {
+            family
+                .keys
+                .iter()
+                .filter(|it| own.contains_key(it.name))
+                .count()
+                > 1
+        };
         !Settings::default().forgotten(&own).is_empty()
+            || families().filter(Family::limits_data).any(has_two_units)
     }
 }
 
@@ -474,12 +492,15 @@ mod tests {
     #[test]
     fn config_is_forgotten_if_its_default_deletes_sooner() {
         let for_ever: Values = &[("log.retention.hours", "-1")];
+        let both: Values = &[("log.retention.ms", "-1"), ("log.retention.hours", "1")];
         #[rustfmt::skip]
         let cases: &[(Values, Values, Values, Option<&str>)] = &[
             (for_ever, &[], &[], Some("log.retention.ms=604800000")),
             (for_ever, &[("log.retention.ms", "5")], &[], None),
             (for_ever, &[], &[("log.retention.ms", "5")], None),
             (&[("log.retention.hours", "1")], &[], &[], None),
+            (both, &both[1..], &[], Some("log.retention.ms=3600000")),
+            (both, &[("log.retention.hours", "2")], &[], None),
             (&[("log.retention.hours", "168")], &[], &[], None),
             (&[("log.retention.bytes", "5")], &[], &[], None),
             (&[("log.cleanup.policy", "compact")], &[], &[], Some("log.cleanup.policy=delete")),

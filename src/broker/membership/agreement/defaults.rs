@@ -50,7 +50,7 @@ impl Publication {
         Self {
             id: broker.id,
             is_needed_alone: is_protected
-                || settings.keeps_more_than_defaults()
+                || settings.can_be_forgotten()
                 || values.contains_key(CORDONED_LOG_DIRS),
             values,
         }
