@@ -1,6 +1,7 @@
 //! A record expires only after its arrival has, and stays while a group needs it.
 
 use super::*;
+use crate::cli::terminal::Terminal;
 use crate::support::process::Launch;
 
 /// Returns when every node has deleted a new record with a short retention.
@@ -110,6 +111,40 @@ fn records_are_held_only_in_spare_space_of_every_replica() {
 }
 
 #[test]
+fn new_leader_finds_its_holds_before_the_next_check_of_retention() {
+    let mut cluster = Cluster::start(3, &QUICK[1..]);
+    cluster.runs("topic create t");
+    backfill(&cluster, "t", 10);
+    commit(&cluster, "billing", "t", 4);
+    age(&mut cluster, &["t"], 8 * DAY);
+    wait_for_description(&cluster, "t", "for group billing");
+    let leader = cluster.leader("t", 0);
+    cluster.nodes[leader].kill();
+    cluster.leader_besides("t", 0, Some(leader));
+    wait_for_description(&cluster, "t", "for group billing");
+}
+
+#[test]
+fn setting_a_longer_retention_warns_of_the_held_records() {
+    let mut cluster = Cluster::start(1, &QUICK);
+    for topic in ["held", "fresh"] {
+        cluster.runs(&format!("topic create {topic}"));
+        backfill(&cluster, topic, 10);
+        commit(&cluster, "billing", topic, 4);
+    }
+    age(&mut cluster, &["held"], 20 * DAY);
+    wait_for_description(&cluster, "held", "for group billing");
+    let at = Terminal::of(cluster.bootstrap());
+    let warns = |topic| {
+        let ran = at.run(&format!(
+            "topic alter {topic} -c retention.ms=14d --dry-run"
+        ));
+        ran.stderr.contains("10 records")
+    };
+    assert_eq!(["held", "fresh"].map(warns), [true, false]);
+}
+
+#[test]
 fn waiting_dead_letter_keeps_its_job() {
     let mut cluster = Cluster::start(1, &QUICK);
     cluster.runs("topic create jobs");
@@ -118,9 +153,13 @@ fn waiting_dead_letter_keeps_its_job() {
     cluster.runs("consume jobs --share-group workers -n 1");
     cluster.wait_for_records("__dead-letters-workers", 1);
 
+    cluster.runs("topic create dlq.later -c errors.deadletterqueue.group.enable=true");
+    cluster
+        .runs("config alter --group workers --config errors.deadletterqueue.topic.name=dlq.later");
+
     age(&mut cluster, &["jobs"], 8 * DAY);
     wait_for_description(&cluster, "jobs", "2 expired records");
-    cluster.runs("share redrive workers --execute");
+    cluster.runs("share redrive workers --from __dead-letters-workers --execute");
     assert_eq!(
         cluster.runs("consume jobs --share-group workers -n 1"),
         "old\n"
@@ -148,6 +187,15 @@ fn node_refuses_to_start_without_the_retention_of_its_last_start() {
         launch(&[on_purpose]).start().stop();
         launch(&[]).start().stop();
     }
+}
+
+#[test]
+fn forgotten_retention_does_not_fall_back_to_one_in_another_unit() {
+    let dir = tempfile::tempdir().unwrap();
+    let both = ["log.retention.hours=1", "log.retention.ms=86400000"];
+    let launch = |settings: &[&str]| Launch::with(settings).data(dir.path());
+    launch(&both).start().stop();
+    launch(&both[..1]).refused().says(&both[1..]);
 }
 
 #[test]

@@ -8,7 +8,6 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::Duration;
 
@@ -29,7 +28,6 @@ use crate::when;
 use klamm_base::ErrorCode;
 use klamm_base::config::topic::DELIVERY_DELAY_MAX;
 use klamm_base::ids::{Offset, TimestampMs};
-use klamm_base::time::Clock;
 use klamm_base::units;
 use klamm_client::input::feeder::Feeder;
 use klamm_client::input::pieces::{HIGHEST_LIMIT, Limit};
@@ -214,8 +212,6 @@ impl ProduceArgs {
         let stop = producer.stopper();
         let limit = self.limit(client.clone());
         let feeder = Feeder::new(producer, self.template(), encoder, lookup, self.rate, limit);
-        let began = Clock::system().wall_ms();
-        let oldest = feeder.oldest.clone();
         let (files, bar) = (self.files.clone(), progress.clone());
         let feeding = thread::spawn(move || source::feed(feeder, &files, &bar));
 
@@ -243,13 +239,6 @@ impl ProduceArgs {
         } else {
             feeding.join().expect("the reader does not panic")
         };
-        let oldest = oldest.load(Relaxed);
-        if oldest < began
-            && tally.records > 0
-            && let Some(warning) = client.expiry_warning(&self.topic, oldest).await
-        {
-            note(format!("warning: {warning}"));
-        }
         self.finish(tally, fed, interrupted)
     }
 

@@ -26,7 +26,7 @@ use crate::log_dirs::dirs_of;
 use crate::offsets::OffsetSpec;
 use crate::topics::HIGH_WATERMARK;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::time::Clock;
 use klamm_network::connection::ClientError;
 
@@ -75,13 +75,6 @@ impl Client {
             }
             in_time(self.count_changes(resource, changes)).await
         })
-    }
-
-    /// Says so if retention can delete a new record with this timestamp at once.
-    pub async fn expiry_warning(&self, topic: &str, timestamp: TimestampMs) -> Option<String> {
-        let described = timeout(TIMEOUT, self.describe_keys(&[topic], Some(&CONFIGS))).await;
-        let entries = described.ok()?.ok()?.remove(topic)?.ok()?;
-        Retention::of(&entries).expiry_warning(topic, Clock::system().wall_ms() - timestamp)
     }
 
     async fn partitions_of(&self, topics: &[&str]) -> Result<Vec<TopicPartition>, ClientError> {
@@ -137,6 +130,13 @@ impl Client {
                 .collect(),
         };
         let names = Vec::from_iter(names.iter().map(String::as_str));
+        let mut held = BTreeMap::new();
+        if changes.iter().any(retention::ends_holds) && !names.is_empty() {
+            let metadata = self.metadata(Topics::Named(&names), false).await?;
+            held = self
+                .held_records(&Vec::from_iter(metadata.topics.values()))
+                .await;
+        }
         let mut loss = Loss::default();
         let mut tightened = BTreeMap::new();
         let (mut endangered, mut undelayed) = (BTreeSet::new(), BTreeSet::new());
@@ -148,7 +148,9 @@ impl Client {
                     if before.has_delays && !after.has_delays {
                         undelayed.insert(name.clone());
                     }
-                    if let Some(tightening) = Tightening::between(&before, &after) {
+                    if let Some(tightening) =
+                        Tightening::between(&before, &after, held.contains_key(&name))
+                    {
                         endangered.extend(before.has_delays.then(|| name.clone()));
                         tightened.insert(name, tightening);
                     }

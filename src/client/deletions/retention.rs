@@ -4,7 +4,7 @@ use std::iter::once;
 
 use crate::bounds::Bounds;
 use crate::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
-use crate::words::{duration, plural};
+use crate::words::plural;
 use klamm_base::config::def::TOPIC;
 use klamm_base::ids::Offset;
 
@@ -13,9 +13,8 @@ const MS: &str = "retention.ms";
 const BYTES: &str = "retention.bytes";
 const TIERED: &str = "remote.storage.enable";
 const DROPS_UPLOADS: &str = "remote.log.delete.on.disable";
-const TIMESTAMPS: &str = "message.timestamp.type";
 const DELAY: &str = "delivery.delay.max.ms";
-pub const CONFIGS: [&str; 7] = [POLICY, MS, BYTES, TIERED, DROPS_UPLOADS, TIMESTAMPS, DELAY];
+pub const CONFIGS: [&str; 6] = [POLICY, MS, BYTES, TIERED, DROPS_UPLOADS, DELAY];
 
 /// In the order of their precedence.
 const SOURCES: [ConfigSource; 5] = [
@@ -33,10 +32,14 @@ fn names_of(config: &'static str) -> impl Iterator<Item = (&'static str, i64)> {
 }
 
 pub fn is_concerned(change: &ConfigChange) -> bool {
-    let configs = CONFIGS.into_iter().filter(|it| *it != TIMESTAMPS);
-    configs
-        .flat_map(names_of)
-        .any(|(name, _)| name == change.name())
+    let mut names = CONFIGS.into_iter().flat_map(names_of);
+    names.any(|(name, _)| name == change.name())
+}
+
+/// A retention time that is set waits for no group.
+pub fn ends_holds(change: &ConfigChange) -> bool {
+    matches!(change, ConfigChange::Set { .. })
+        && names_of(MS).any(|(name, _)| name == change.name())
 }
 
 /// For a config with which a forgotten unit deletes records: the lowest plain number that is likely meant.
@@ -75,7 +78,6 @@ pub struct Retention {
     compacts: bool,
     is_tiered: bool,
     drops_uploads: bool,
-    keeps_timestamps: bool,
     pub has_delays: bool,
 }
 
@@ -104,18 +106,8 @@ impl Retention {
             compacts: has_policy("compact"),
             is_tiered: is_on(TIERED),
             drops_uploads: is_on(DROPS_UPLOADS) && !is_on(TIERED),
-            keeps_timestamps: value(TIMESTAMPS) != "LogAppendTime",
             has_delays: value(DELAY).parse().is_ok_and(|ms: i64| ms > 0),
         }
-    }
-
-    pub fn expiry_warning(&self, topic: &str, age_ms: i64) -> Option<String> {
-        let kept_ms = self.ms.filter(|ms| age_ms > *ms && self.keeps_timestamps)?;
-        Some(format!(
-            "timestamps are up to {} old, but {topic} keeps records for {}, so retention can delete them at once; raise its retention.ms",
-            duration(age_ms),
-            duration(kept_ms)
-        ))
     }
 }
 
@@ -180,11 +172,12 @@ pub struct Tightening {
 }
 
 impl Tightening {
-    pub fn between(before: &Retention, after: &Retention) -> Option<Self> {
+    /// `ends_holds`: the topic has expired records, which it no longer keeps for their readers.
+    pub fn between(before: &Retention, after: &Retention, ends_holds: bool) -> Option<Self> {
         let lower =
             |old: Option<i64>, new: Option<i64>| new.filter(|new| old.is_none_or(|old| *new < old));
         let stricter = Self {
-            ms: lower(before.ms, after.ms),
+            ms: lower(before.ms.filter(|_| !ends_holds), after.ms),
             bytes: lower(before.bytes, after.bytes),
             compacts: after.compacts && !before.compacts,
             drops_uploads: after.drops_uploads && !before.drops_uploads,

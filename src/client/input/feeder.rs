@@ -1,8 +1,6 @@
 //! Reads inputs and passes their records to a producer. It blocks, so it needs a thread of its own.
 
 use std::io::{self, BufRead, BufReader, Read};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -40,8 +38,6 @@ pub struct Feeder {
     lookup: Option<Lookup>,
     pace: Pace,
     limit: Limit,
-    /// The lowest timestamp that was sent.
-    pub oldest: Arc<AtomicI64>,
 }
 
 impl Feeder {
@@ -62,7 +58,6 @@ impl Feeder {
             lookup,
             pace: Pace::new(rate),
             limit,
-            oldest: Arc::new(TimestampMs::MAX.into()),
         }
     }
 
@@ -133,9 +128,6 @@ impl Feeder {
                     "the topic has no partition {partition}; its partitions are 0 to {}",
                     partitions - 1
                 )));
-            }
-            if (0..self.oldest.load(Relaxed)).contains(&record.timestamp) {
-                self.oldest.store(record.timestamp, Relaxed);
             }
             self.pace.wait();
             if !self.producer.send_blocking(partition, record) {
