@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 use uuid::Uuid;
 
 use super::codec::CodecError;
-use super::fields::{ByTopic, Tags};
+use super::fields::{ByTopic, Tags, fields};
 use super::share_state::{QueueSummary, Unaccepted};
 
 /// The types of acknowledgements. A gap is an offset without a record.
@@ -62,21 +62,32 @@ share_topics! {
     share_acknowledge_response::ShareAcknowledgeTopicResponse: share_acknowledge_response::PartitionData;
 }
 
+fields! {
+    /// The offsets below `end` have the records of the topic with this id, because they were restored from it.
+    RestoredFrom {
+        topic_id: Uuid,
+        end: i64,
+    }
+}
+
 /// The tagged fields that klamm adds to a partition in the DescribeShareGroupOffsets response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueDetails {
     pub queue: Option<Box<QueueSummary>>,
     pub unaccepted: Vec<Unaccepted>,
+    pub restored_from: Option<Box<RestoredFrom>>,
 }
 
 impl QueueDetails {
     const QUEUE_TAG: i32 = 10_000;
     const UNACCEPTED_TAG: i32 = 10_001;
+    const RESTORED_TAG: i32 = 10_002;
 
     pub fn put_into(&self, partition: &mut DescribeShareGroupOffsetsResponsePartition) {
         let tags = Tags::default()
             .with(Self::QUEUE_TAG, &self.queue, &None)
-            .with(Self::UNACCEPTED_TAG, &self.unaccepted, &Vec::new());
+            .with(Self::UNACCEPTED_TAG, &self.unaccepted, &Vec::new())
+            .with(Self::RESTORED_TAG, &self.restored_from, &None);
         partition.unknown_tagged_fields.extend(tags.0);
     }
 
@@ -86,6 +97,7 @@ impl QueueDetails {
         let mut details = Self::default();
         tags.read(Self::QUEUE_TAG, &mut details.queue)?;
         tags.read(Self::UNACCEPTED_TAG, &mut details.unaccepted)?;
+        tags.read(Self::RESTORED_TAG, &mut details.restored_from)?;
         Ok(details)
     }
 }
@@ -108,6 +120,7 @@ mod tests {
                 reason: 1,
                 ..Unaccepted::default()
             }],
+            restored_from: None,
         };
         let expected = [
             &[2][..],             // two tagged fields

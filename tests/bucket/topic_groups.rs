@@ -49,6 +49,28 @@ fn groups_with_members_continue_where_they_were() {
 }
 
 #[test]
+fn dead_letters_find_their_jobs_in_the_restored_topic() {
+    let (mut site, _directory) = Site::with_directory(&[]);
+    site.at.ok("topic create jobs");
+    site.at.ok_with("failed\n", "produce jobs");
+    site.at
+        .ok("consume jobs --share-group workers -n 1 --reject");
+    let has_letter = || {
+        site.at
+            .run("share redrive workers")
+            .stdout
+            .contains("1 record")
+            .then_some(())
+    };
+    eventually("the letter", has_letter);
+    site.at.ok("backup now");
+    site.client.delete_topic("jobs");
+    site.at.ok("topic restore jobs");
+    site.at.ok("share redrive workers --execute");
+    assert_eq!(site.at.ok("consume jobs --offset 1 -e"), "failed\n");
+}
+
+#[test]
 fn offsets_of_an_earlier_topic_with_the_same_name_do_not_return() {
     let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
     site.at.ok("topic create t");

@@ -25,7 +25,7 @@ use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::lag::HeldRecords;
 use klamm_base::unaccepted::Totals;
 use klamm_network::connection::ClientError;
-use klamm_protocol::share::QueueDetails;
+use klamm_protocol::share::{QueueDetails, RestoredFrom};
 use klamm_protocol::share_state::Unaccepted;
 
 /// The progress of a share group in the partitions that it has begun to read.
@@ -39,6 +39,8 @@ pub struct ShareOffsets {
     pub held: BTreeMap<TopicPartition, HeldRecords>,
     /// Of the partitions in which records have ended without being accepted.
     pub unaccepted: BTreeMap<TopicPartition, Totals>,
+    /// Of the partitions of restored topics.
+    pub restored_from: BTreeMap<TopicPartition, RestoredFrom>,
 }
 
 impl Client {
@@ -88,6 +90,9 @@ impl Client {
                     if !details.unaccepted.is_empty() {
                         let totals = Unaccepted::totals(&details.unaccepted);
                         offsets.unaccepted.insert(partition.clone(), totals);
+                    }
+                    if let Some(source) = details.restored_from {
+                        offsets.restored_from.insert(partition.clone(), *source);
                     }
                     offsets.starts.insert(
                         partition,

@@ -15,6 +15,7 @@ use klamm_base::metadata::uuid64;
 use klamm_network::connection::ClientError;
 use klamm_protocol::dead_letter::{HEADER_PREFIX, is_header_of_broker};
 use klamm_protocol::record::owned::Record;
+use klamm_protocol::share::RestoredFrom;
 
 /// A record to send back.
 pub struct Job {
@@ -55,6 +56,7 @@ pub struct Origins {
     /// The id and the number of partitions of each topic that the group reads. Without this limit, a
     /// forged dead letter could make the command write to any topic.
     topics: BTreeMap<Arc<str>, (TopicId, i32)>,
+    restored_from: BTreeMap<TopicPartition, RestoredFrom>,
     /// The next original is often near the last one.
     last_read: Option<Fetched>,
     read_max_bytes: usize,
@@ -66,9 +68,9 @@ impl Origins {
         group: &str,
         read_max_bytes: usize,
     ) -> Result<Self, ClientError> {
-        let starts = client.share_offsets(group).await?.starts;
+        let offsets = client.share_offsets(group).await?;
         let mut topics = BTreeMap::new();
-        for name in starts
+        for name in (offsets.starts)
             .into_keys()
             .map(|it| it.topic)
             .collect::<BTreeSet<_>>()
@@ -79,6 +81,7 @@ impl Origins {
         Ok(Self {
             client: client.clone(),
             topics,
+            restored_from: offsets.restored_from,
             last_read: None,
             read_max_bytes,
         })
@@ -96,7 +99,10 @@ impl Origins {
         };
         // The letters of older versions and of Kafka have no id.
         let topic_id = header(&letter, "topic.id");
-        let is_same_topic = topic_id.map(|it| uuid64::parse(it) == Some(id));
+        let restored_from = self.restored_from.get(&to).filter(|it| offset < it.end);
+        let is_own =
+            |it: TopicId| it == id || restored_from.is_some_and(|from| from.topic_id == it);
+        let is_same_topic = topic_id.map(|it| uuid64::parse(it).is_some_and(is_own));
         if has_copy(&letter) {
             (letter.headers).retain(|(name, _)| !is_header_of_broker(name));
             if to.partition >= count {

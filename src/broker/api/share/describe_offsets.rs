@@ -35,7 +35,7 @@ use klamm_coordinator::group::share::topics::BegunTopic;
 use klamm_coordinator::share_state::record::ShareKey;
 use klamm_coordinator::share_state::shard::NO_START;
 use klamm_protocol::peer::Purpose;
-use klamm_protocol::share::QueueDetails;
+use klamm_protocol::share::{QueueDetails, RestoredFrom};
 use klamm_protocol::share_state::{PartitionState, SUMMARIZE};
 
 pub fn handle(
@@ -142,7 +142,13 @@ async fn offset(
         .with_start_offset(state.start_offset)
         .with_leader_epoch(state.leader_epoch)
         .with_lag(lag);
+    let restore = broker.metadata.image().restore_of(begun.topic.id).cloned();
+    let restored_from = restore.and_then(|it| {
+        let (topic_id, end) = (it.source_id, *it.ends.get(partition as usize)?);
+        Some(Box::new(RestoredFrom { topic_id, end }))
+    });
     let details = QueueDetails {
+        restored_from,
         queue: state.queue_summary,
         unaccepted: state.unaccepted,
     };
