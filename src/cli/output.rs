@@ -11,6 +11,7 @@
 //! name in it needs [`escaped`].
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::os::fd::AsFd;
 use std::time::Duration;
 
 use clap::builder::styling::{AnsiColor, Style};
@@ -87,20 +88,18 @@ fn printable(text: &str, has_colours: bool) -> String {
 /// records would not notice it otherwise.
 pub async fn reader_gone() -> CliError {
     const INTERVAL: Duration = Duration::from_millis(200);
-    let stdout = io::stdout();
-    loop {
-        // macOS reports nothing unless an event is asked for, and calls a closed pipe a hang-up.
-        let mut polled = [PollFd::new(&stdout, PollFlags::OUT)];
-        let at_once = Timespec::default();
-        if poll(&mut polled, Some(&at_once)).is_ok()
-            && polled[0]
-                .revents()
-                .intersects(PollFlags::ERR | PollFlags::HUP)
-        {
-            return CliError::Output(ErrorKind::BrokenPipe.into());
-        }
+    while !state_of(io::stdout()).intersects(PollFlags::ERR | PollFlags::HUP) {
         sleep(INTERVAL).await;
     }
+    CliError::Output(ErrorKind::BrokenPipe.into())
+}
+
+/// What `poll` reports for an output now.
+pub fn state_of(output: impl AsFd) -> PollFlags {
+    // macOS reports nothing unless an event is asked for, and calls a closed pipe a hang-up.
+    let mut polled = [PollFd::new(&output, PollFlags::OUT)];
+    let at_once = Timespec::default();
+    poll(&mut polled, Some(&at_once)).map_or(PollFlags::empty(), |_| polled[0].revents())
 }
 
 /// Writes a message about the command's progress to standard error.

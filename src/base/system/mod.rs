@@ -204,6 +204,11 @@ pub trait System: Sync {
     /// Lets a socket take no further bytes while it has this many that it could not send, if possible.
     fn limit_unsent(&self, _socket: &Socket, _bytes: u32) {}
 
+    /// At least the bytes in a socket that its peer has not taken. 0 if that is unknown.
+    fn untaken_bytes(&self, _socket: &File) -> u64 {
+        0
+    }
+
     // Measurements
 
     /// What a process of this machine uses. Fails with [`io::ErrorKind::Unsupported`] where that is unknown.

@@ -25,6 +25,7 @@ use klamm_client::records::writer::RecordWriter;
 use klamm_client::share::{Jobs, ShareConsumer};
 use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
+use klamm_protocol::share::RELEASE;
 
 /// Most records of one fetch (`max.poll.records`).
 const POLL_RECORDS: u64 = 500;
@@ -104,9 +105,13 @@ impl Worker {
 
     async fn work(&mut self, consumer: &mut ShareConsumer, ends: &Ends) -> Result {
         let (mut last_record, mut quiet_since) = (Instant::now(), Instant::now());
+        // A job that the reader of the output leaves behind has used one of its deliveries. So fetches begin small,
+        // and grow while the reader takes everything. A released job would come back before the next one.
+        let is_careful = self.answer != RELEASE && !self.writer.is_limited();
+        let mut portion = if is_careful { 1 } else { POLL_RECORDS };
         while !self.writer.is_full() {
             let (polled, stop) = {
-                let mut poll = pin!(consumer.poll(self.writer.room().min(POLL_RECORDS) as i32));
+                let mut poll = pin!(consumer.poll(self.writer.room().min(portion) as i32));
                 tokio::select! {
                     polled = &mut poll => (polled?, None),
                     // The fetch may have locked records. Without an acknowledgement, their delivery fails.
@@ -126,6 +131,7 @@ impl Worker {
             if has_jobs {
                 self.print_and_acknowledge(consumer, jobs).await?;
                 last_record = Instant::now();
+                portion = POLL_RECORDS.min(2 * portion);
             }
             if has_jobs || !is_answered {
                 quiet_since = Instant::now();

@@ -12,6 +12,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroU64;
 use std::ops::Range;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
@@ -165,6 +166,13 @@ impl System for Native {
 
     fn limit_unsent(&self, socket: &Socket, bytes: u32) {
         let _ = socket.set_tcp_notsent_lowat(bytes);
+    }
+
+    fn untaken_bytes(&self, socket: &File) -> u64 {
+        let mut bytes: libc::c_int = 0;
+        // SAFETY: the request writes one integer, and nothing if it fails.
+        unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &mut bytes) };
+        bytes as u64
     }
 
     fn return_large_blocks_at_once(&self) {
