@@ -14,7 +14,7 @@ use klamm_client::Client;
 use klamm_client::redrive::waiting::needed_offsets;
 
 /// The free space is checked this often while records are held.
-const STEP: Duration = Duration::from_secs(2);
+const STEP: Duration = Duration::from_secs(1);
 /// For the dead letters of one group.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -28,7 +28,7 @@ pub async fn run(broker: Arc<Broker>, client: Arc<Client>, stop: CancellationTok
                 true => STEP,
                 false => Duration::from_millis(interval.max(1000) as u64),
             };
-            sleep(STEP.min(interval)).await;
+            sleep(STEP).await;
             let is_due = broker.clock.mono().since(last) >= interval;
             if is_due {
                 last = broker.clock.mono();

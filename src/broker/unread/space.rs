@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::holds::give_up;
@@ -19,6 +19,7 @@ use klamm_replica::fetcher::PartitionId;
 
 /// A replica that does not answer takes no records either.
 const TIMEOUT: Duration = Duration::from_secs(5);
+const REPLICATION: Duration = Duration::from_millis(200);
 
 impl Broker {
     /// Sends nothing unless this broker holds expired records.
@@ -32,18 +33,7 @@ impl Broker {
                 by_node.entry(*replica).or_default().push(*id);
             }
         }
-        let asking = by_node.into_iter().map(|(node, partitions)| {
-            let topics = ByTopic::group(partitions);
-            timeout(
-                TIMEOUT,
-                self.ask_for_space(node, CheckSpaceRequest { topics }),
-            )
-        });
-        let responses = join_all(asking).await.into_iter().flatten().flatten();
-        let shortages = Vec::from_iter(responses.flat_map(|it| it.shortages).map(|it| {
-            let partitions = ByTopic::each(&it.topics).map(|(topic, number)| (topic, *number));
-            (it.missing_bytes.max(0) as u64, partitions.collect())
-        }));
+        let shortages = self.ask_for_shortages(&by_node).await;
         let clearances = {
             let mut holds = self.holds.all.lock();
             let changed = give_up(&mut holds, &shortages).into_iter();
@@ -60,6 +50,29 @@ impl Broker {
         );
         let broker = self.clone();
         blocking(move || broker.clear(clearances.into_iter())).await;
+        // The question makes the followers delete at once, as soon as they know the new log start offsets.
+        sleep(REPLICATION).await;
+        self.ask_for_shortages(&by_node).await;
+    }
+
+    /// The missing bytes of each disk that has too few, with its partitions.
+    async fn ask_for_shortages(
+        self: &Arc<Self>,
+        by_node: &BTreeMap<BrokerId, Vec<PartitionId>>,
+    ) -> Vec<(u64, Vec<PartitionId>)> {
+        let asking = by_node.iter().map(|(node, partitions)| {
+            let topics = ByTopic::group(partitions.iter().copied());
+            timeout(
+                TIMEOUT,
+                self.ask_for_space(*node, CheckSpaceRequest { topics }),
+            )
+        });
+        let responses = join_all(asking).await.into_iter().flatten().flatten();
+        let shortages = responses.flat_map(|it| it.shortages).map(|it| {
+            let partitions = ByTopic::each(&it.topics).map(|(topic, number)| (topic, *number));
+            (it.missing_bytes.max(0) as u64, partitions.collect())
+        });
+        shortages.collect()
     }
 
     async fn ask_for_space(
