@@ -89,6 +89,8 @@ fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
             code: ErrorCode::TopicAlreadyExists,
             ..
         } if command == "topic restore" => Some("a client may have created the topic again; 'klamm topic describe' shows the present one".into()),
+        // No further permission lifts a denial.
+        ClientError::Refused { .. } if error.to_string().contains("An ACL denies") => None,
         ClientError::Refused { code, subject, .. } => right(*code, subject, command, user),
         ClientError::NotKafka { reason, .. } if reason.contains("expects TLS") => Some(
             "use --ca FILE with the certificate authority of the cluster, or --tls if the system knows it".into(),

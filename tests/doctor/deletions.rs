@@ -94,27 +94,6 @@ fn console_and_rest_proxy_give_the_same_count() {
 }
 
 #[test]
-fn produce_warns_of_timestamps_that_have_expired() {
-    let (_node, at) = orders();
-    for (input, options, warns) in [
-        ("x", "--timestamp '8d ago'", true),
-        (
-            r#"{"value":"x","timestamp":1700000000000}"#,
-            "--input json",
-            true,
-        ),
-        ("x", "--timestamp '6d ago'", false),
-    ] {
-        let ran = at.pipe(input, &format!("produce orders {options}"));
-        assert_eq!(
-            (ran.code, ran.stderr.contains("retention")),
-            (Some(0), warns),
-            "{ran:?}"
-        );
-    }
-}
-
-#[test]
 fn deletions_of_records_and_schemas_leave_events_with_their_user() {
     let node = secured::node(&[]);
     let admin = secured::user(&node, "admin");

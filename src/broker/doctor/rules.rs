@@ -37,7 +37,8 @@ impl TrackedGroup {
         }
         let mut time = track.still_for(now);
         let is_crashing = track.starts >= STARTS_MIN && habits.absent_for(now) < Some(REMINDED_FOR);
-        if !is_crashing {
+        let waits_for_letters = track.work.as_ref().is_some_and(|it| it.archiving > 0);
+        if !is_crashing && !waits_for_letters {
             if !self.is_running(now) {
                 return None;
             }

@@ -30,7 +30,7 @@ impl Cause {
         let group = backlog.group;
         if group.readers == Readers::Share {
             return match &track.work {
-                Some(work) if work.can_deliver => Self::NotFetched,
+                Some(work) if work.can_deliver && group.members > 0 => Self::NotFetched,
                 Some(work) if work.archiving > 0 => Self::DeadLetters,
                 Some(work) if work.is_full && track.waiting_for_key() > 0 => Self::Key,
                 Some(work) if work.is_full => Self::Locks,

@@ -464,6 +464,27 @@ fn share_group_is_stuck_only_if_its_jobs_need_somebody() {
 }
 
 #[test]
+fn dead_letters_that_cannot_be_written_are_a_problem_without_workers() {
+    let mut world = World::new(Readers::Share, 0);
+    world.produce();
+    world.unaccepted = vec![Unaccepted {
+        reason: Reason::Rejected as i8,
+        total: 1,
+        recent: 1,
+        last_offset: 0,
+        last_time: world.second * 1000,
+    }];
+    world.works(QueueFacts {
+        archiving: 1,
+        can_deliver: true,
+        ..QueueFacts::default()
+    });
+    assert_eq!(world.problems(90, |_| {}), [Stuck]);
+    world.findings.retain(|it| it.kind == Stuck);
+    world.assert_says("Dead letters cannot be written");
+}
+
+#[test]
 fn busy_key_is_named_as_the_cause_of_a_lag() {
     let mut world = World::new(Readers::Share, 3);
     world.records = vec![Some(world.second); 25_000];

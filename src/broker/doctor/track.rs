@@ -429,7 +429,9 @@ impl Track {
 
     /// Whether the leader should load the partition for the share group, and say what its records wait for.
     pub fn wants_work(&self, has_members: bool, now: Mono) -> bool {
-        let is_slow = has_members && self.delay(now) >= ASK_AFTER;
+        // Dead letters are written without workers, too.
+        let has_given_up = (self.share.as_ref()).is_some_and(|it| !it.unaccepted.is_empty());
+        let is_slow = (has_members || has_given_up) && self.delay(now) >= ASK_AFTER;
         self.share.is_some() && (is_slow || self.has_deleted)
     }
 

@@ -39,7 +39,12 @@ impl Client {
         });
         let responses = join_all(asking).await.into_iter().flatten();
         let mut all = BTreeMap::<String, Vec<Held>>::new();
-        for hold in responses.flat_map(|it| it.holds) {
+        // Hidden groups share their records, so the first one in a partition, which is furthest behind, stands for all.
+        let mut hidden = BTreeSet::new();
+        let holds = responses.flat_map(|it| it.holds);
+        for hold in
+            holds.filter(|it| it.group.is_some() || hidden.insert((it.topic.clone(), it.partition)))
+        {
             let (groups, group) = (
                 all.entry(hold.topic.to_string()).or_default(),
                 hold.group.map(|it| it.to_string()),

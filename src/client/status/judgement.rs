@@ -60,8 +60,8 @@ pub struct NodeStatus {
     pub host: String,
     pub port: u16,
     pub rack: Option<String>,
-    /// `controller` (the active one), `voter`, `broker`, or `observer` (it has neither a vote nor
-    /// the role of a broker).
+    /// `controller` (the active one), `voter`, `broker`, `observer` (it has neither a vote nor
+    /// the role of a broker), or `unknown` without a controller.
     pub role: &'static str,
     /// As in `process.roles`.
     pub process_roles: &'static str,
@@ -235,6 +235,7 @@ fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
     must_wait |= reasons.clone().next().is_some();
     stops_with_it.extend(reasons.map(String::from));
     let role = match &facts.quorum {
+        None => "unknown",
         Some(quorum) if quorum.leader == id => "controller",
         Some(quorum) if quorum.voters.contains(&id) => "voter",
         _ if node.roles == Roles::Controller => "observer",
