@@ -137,6 +137,10 @@ impl State {
         match acks {
             Acks::All if !has_bug(Bug::EarlyAcknowledgement) => log.high_watermark(),
             Acks::Leader | Acks::None if !self.flushes_acks_1 => log.log_end_offset(),
+            // The durable end moves just before the high watermark, and a client may read its record at once.
+            Acks::Leader if matches!(&self.role, Role::Leader(it) if it.followers.is_none()) => {
+                log.high_watermark()
+            }
             _ => own_progress(log),
         }
     }
