@@ -72,11 +72,17 @@ impl Queue {
     }
 
     fn wait_for_letter(&self) {
+        self.letter_in("dlq.jobs");
+    }
+
+    /// The batch with the only letter.
+    fn letter_in(&self, topic: &str) -> String {
         let mut admin = self.connect("admin");
-        eventually("a dead letter", || {
-            let fetched = admin.try_fetch("dlq.jobs", 0, 0, 1000).ok();
+        let fetched = eventually("a dead letter", || {
+            let fetched = admin.try_fetch(topic, 0, 0, 1000).ok();
             fetched.filter(|it| it.high_watermark == 1)
         });
+        String::from_utf8_lossy(&fetched.records).into_owned()
     }
 }
 
@@ -119,6 +125,18 @@ fn only_a_user_who_may_write_to_the_topic_sets_up_dead_letters() {
     // The worker needs no right on the dead-letter topic.
     queue.reject();
     queue.wait_for_letter();
+}
+
+#[test]
+fn default_dead_letter_needs_no_right_and_never_shows_its_job() {
+    let queue = Queue::start();
+    configure(&mut queue.connect("admin"), GROUP_TYPE, GROUP, &[COPY]);
+    queue.reject();
+    let topic = "__dead-letters-workers";
+    let letter = queue.letter_in(topic);
+    assert!(letter.contains("rejected") && !letter.contains("secret"));
+    let by_worker = queue.connect("worker").try_fetch(topic, 0, 0, 0);
+    assert_eq!(by_worker.err(), Some(TopicAuthorizationFailed));
 }
 
 #[test]
