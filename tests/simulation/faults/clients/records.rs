@@ -250,7 +250,10 @@ pub async fn check_expired(client: &mut Client, partition: Partition) -> Attempt
         .iter()
         .rfind(|it| it.partition == partition && is_old(it.answered));
     let may_share_object = upload.is_some_and(|it| offset >= it.end);
-    if history.writes[id].span.until.is_some_and(is_old) && !may_share_object {
+    // A replica that missed it may have put it into one segment with new records.
+    let must_be_gone =
+        |acknowledged| is_old(acknowledged) && !history.has_failure_near(acknowledged);
+    if history.writes[id].span.until.is_some_and(must_be_gone) && !may_share_object {
         return Err(Failure::Other(format!(
             "{partition} still has record {id} at {offset}"
         )));
