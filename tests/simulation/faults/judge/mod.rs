@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use self::table::Row;
-use super::history::{DAY, Event, Fetch, Transaction, Update, Write};
+use super::history::{DAY, Event, Fetch, Transaction, Update, WEEK, Write};
 use super::history::{History, Key, Lookup, Outcome, Reading, RecordId, Register, Span, Time};
 use super::network::foreign::{AFTER_GAP, REMOVED_TOMBSTONE};
 use super::plan::{Flush, Plan, Topic};
@@ -153,7 +153,11 @@ impl<'a> Judge<'a> {
         let Transaction { span, outcome } = self.history.transactions[n];
         let rows = [Row::of_records(self.plan), Row::of_coordinators(self.plan)];
         let may_be_lost = rows.iter().any(|row| row.may_lose(span, events));
-        (!may_be_lost && outcome != Outcome::Uncertain).then(|| self.commits[n].is_some())
+        // Only its records could show an unknown outcome, and they may have expired unread.
+        let is_unseen = outcome == Outcome::Unknown && self.commits[n].is_none();
+        let is_uncertain =
+            outcome == Outcome::Uncertain || (is_unseen && self.history.is_older(span.from, WEEK));
+        (!may_be_lost && !is_uncertain).then(|| self.commits[n].is_some())
     }
 
     /// Each record is in the log once, and those of an idempotent producer are in order.
