@@ -145,6 +145,23 @@ fn setting_a_longer_retention_warns_of_the_held_records() {
 }
 
 #[test]
+fn setting_a_longer_retention_warns_if_the_held_records_are_unknown() {
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.runs("topic create default --replica-assignment 3");
+    cluster.runs("topic create set --replica-assignment 3 -c retention.ms=1d");
+    cluster.nodes[2].stop();
+    let at = Terminal::of(cluster.nodes[0].bootstrap());
+    let warns = |topic| {
+        let ran = at.run(&format!(
+            "topic alter {topic} -c retention.ms=14d --dry-run"
+        ));
+        assert_eq!(ran.code, Some(0), "{ran:?}");
+        ran.stderr.contains("may delete records")
+    };
+    assert_eq!(["default", "set"].map(warns), [true, false]);
+}
+
+#[test]
 fn waiting_dead_letter_keeps_its_job() {
     let mut cluster = Cluster::start(1, &QUICK);
     cluster.runs("topic create jobs");

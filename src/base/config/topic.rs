@@ -10,7 +10,7 @@ use super::settings::{Overrides, Settings};
 
 pub(super) const ENABLE: &str = "remote.storage.enable";
 const RETENTION: &str = "retention.ms";
-const DEFAULT_RETENTION_MS: i64 = 604_800_000;
+pub const DEFAULT_RETENTION_MS: i64 = 604_800_000;
 pub const DELIVERY_DELAY_MAX: &str = "delivery.delay.max.ms";
 
 impl TopicConfig {

@@ -155,7 +155,7 @@ impl Describe {
             let compaction = add_compaction(client, &metadata, &mut described);
             let ((), mut held) = tokio::join!(compaction, client.held_records(&topics));
             for topic in &mut described {
-                topic.held = held.remove(&topic.name).unwrap_or_default();
+                topic.held = held.by_topic.remove(&topic.name).unwrap_or_default();
             }
         }
         show(

@@ -22,6 +22,7 @@ use crate::Client;
 use crate::bounds::{Bounds, known_bounds};
 use crate::cluster::{Topics, topic_name};
 use crate::configs::{ConfigChange, ConfigResource};
+use crate::doctor::Holds;
 use crate::log_dirs::dirs_of;
 use crate::offsets::OffsetSpec;
 use crate::topics::HIGH_WATERMARK;
@@ -130,7 +131,7 @@ impl Client {
                 .collect(),
         };
         let names = Vec::from_iter(names.iter().map(String::as_str));
-        let mut held = BTreeMap::new();
+        let mut held = Holds::default();
         if changes.iter().any(retention::ends_holds) && !names.is_empty() {
             let metadata = self.metadata(Topics::Named(&names), false).await?;
             held = self
@@ -148,9 +149,9 @@ impl Client {
                     if before.has_delays && !after.has_delays {
                         undelayed.insert(name.clone());
                     }
-                    if let Some(tightening) =
-                        Tightening::between(&before, &after, held.contains_key(&name))
-                    {
+                    let ends_holds = held.by_topic.contains_key(&name)
+                        || (held.unknown.contains(&name) && before.may_hold());
+                    if let Some(tightening) = Tightening::between(&before, &after, ends_holds) {
                         endangered.extend(before.has_delays.then(|| name.clone()));
                         tightened.insert(name, tightening);
                     }

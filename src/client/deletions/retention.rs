@@ -6,6 +6,7 @@ use crate::bounds::Bounds;
 use crate::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSource};
 use crate::words::plural;
 use klamm_base::config::def::TOPIC;
+use klamm_base::config::topic::DEFAULT_RETENTION_MS;
 use klamm_base::ids::Offset;
 
 const POLICY: &str = "cleanup.policy";
@@ -109,6 +110,11 @@ impl Retention {
             has_delays: value(DELAY).parse().is_ok_and(|ms: i64| ms > 0),
         }
     }
+
+    /// Only the default retention keeps expired records for their readers.
+    pub fn may_hold(&self) -> bool {
+        self.ms == Some(DEFAULT_RETENTION_MS)
+    }
 }
 
 fn value_after(
@@ -172,7 +178,7 @@ pub struct Tightening {
 }
 
 impl Tightening {
-    /// `ends_holds`: the topic has expired records, which it no longer keeps for their readers.
+    /// `ends_holds`: the topic may have expired records, which it no longer keeps for their readers.
     pub fn between(before: &Retention, after: &Retention, ends_holds: bool) -> Option<Self> {
         let lower =
             |old: Option<i64>, new: Option<i64>| new.filter(|new| old.is_none_or(|old| *new < old));

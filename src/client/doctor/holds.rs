@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use crate::Client;
-use crate::every_node::ask_node;
+use crate::every_node::{Gap, ask_node};
 use crate::metadata::Topic;
 use klamm_base::tasks::join_all;
 use klamm_protocol::doctor::DescribeProblemsRequest;
@@ -20,9 +20,16 @@ pub struct Held {
     pub bytes: i64,
 }
 
+#[derive(Default)]
+pub struct Holds {
+    /// With the largest first.
+    pub by_topic: BTreeMap<String, Vec<Held>>,
+    /// The topics with a partition whose leader has not answered.
+    pub unknown: BTreeSet<String>,
+}
+
 impl Client {
-    /// By topic, with the largest first. Leaves out the leaders that do not answer, and those of Kafka.
-    pub async fn held_records(&self, topics: &[&Topic]) -> BTreeMap<String, Vec<Held>> {
+    pub async fn held_records(&self, topics: &[&Topic]) -> Holds {
         let request = DescribeProblemsRequest {
             topic: (topics.len() == 1).then(|| topics[0].name.clone().into()),
             group: None,
@@ -35,13 +42,24 @@ impl Client {
         let request = &request;
         let asking = leaders.into_iter().map(|leader| async move {
             let connection = self.broker(leader).await.ok()?;
-            ask_node(&connection, request).await.ok()
+            match ask_node(&connection, request).await {
+                Ok(response) if response.error_code == 0 => Some((leader, response.holds)),
+                // Kafka holds no records.
+                Err(Gap::Older) => Some((leader, Vec::new())),
+                _ => None,
+            }
         });
-        let responses = join_all(asking).await.into_iter().flatten();
+        let answers = BTreeMap::from_iter(join_all(asking).await.into_iter().flatten());
+        let is_known = |topic: &Topic| {
+            let mut leaders = topic.partitions.iter().map(|it| it.leader);
+            leaders.all(|it| it.is_some_and(|leader| answers.contains_key(&leader)))
+        };
+        let unknown = topics.iter().filter(|it| !is_known(it));
+        let unknown = unknown.map(|it| it.name.clone()).collect();
         let mut all = BTreeMap::<String, Vec<Held>>::new();
         // Hidden groups share their records, so the first one in a partition, which is furthest behind, stands for all.
         let mut hidden = BTreeSet::new();
-        let holds = responses.flat_map(|it| it.holds);
+        let holds = answers.into_values().flatten();
         for hold in
             holds.filter(|it| it.group.is_some() || hidden.insert((it.topic.clone(), it.partition)))
         {
@@ -62,6 +80,9 @@ impl Client {
         for groups in all.values_mut() {
             groups.sort_by_key(|it| (-it.bytes, -it.offsets));
         }
-        all
+        Holds {
+            by_topic: all,
+            unknown,
+        }
     }
 }

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 
 pub use self::diagnosis::Diagnosis;
 pub use self::group::GroupDiagnosis;
-pub use self::holds::Held;
+pub use self::holds::{Held, Holds};
 pub use self::report::{Listed, Report};
 use crate::Client;
 use crate::cluster::Topics;
