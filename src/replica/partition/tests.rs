@@ -15,6 +15,7 @@ use klamm_base::config::replicas::MinIsr;
 use klamm_base::config::topic::Flush;
 use klamm_base::disk::simulated::SimulatedDisk;
 use klamm_base::ids::{LeaderEpoch, Offset};
+use klamm_base::metadata::DIRECTORY_UNASSIGNED;
 use klamm_base::time::Mono;
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
@@ -391,6 +392,27 @@ fn by_default_records_are_committed_from_the_disk_and_acks_1_waits_only_without_
     assert_eq!(acknowledged(end)[0], Ok(false));
     replicas.manager.logs.flush_pending();
     assert_eq!(acknowledged(end)[0], Ok(true));
+}
+
+#[test]
+fn acks_1_without_followers_is_acknowledged_only_when_the_record_can_be_read() {
+    let manager = replica_manager_without_flushers(OWN);
+    let mut alone =
+        PartitionRegistration::new([OWN].into(), [DIRECTORY_UNASSIGNED].into(), [OWN].into());
+    alone.leader = OWN;
+    let mut replicas = Replicas::on(manager, vec![alone]);
+    replicas.config.flush = Flush::Auto;
+    replicas.apply();
+    let partition = replicas.partition(0);
+    // The flusher moves the durable end before it tells the partition.
+    partition.with_log(|log| log.set_flush_listener(Arc::new(|_| {})));
+    let end = append(&partition);
+    replicas.manager.logs.flush_pending();
+    assert_eq!(partition.with_log(|log| log.durable_end()), Some(end));
+    assert_eq!(partition.is_acknowledged(Acks::Leader, 0, end), Ok(false));
+    partition.on_flushed();
+    assert_eq!(partition.is_acknowledged(Acks::Leader, 0, end), Ok(true));
+    assert_eq!(latest(&partition), Ok(end));
 }
 
 #[test]
