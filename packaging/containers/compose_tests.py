@@ -188,10 +188,12 @@ def mounts_of_kafka_are_not_ignored(network: Network) -> None:
     first = docker_run(network, {}, {IMAGE.volume: own})
     wait_until_healthy(first)
     first.remove()
-    second = docker_run(network, {}, {IMAGE.volume: own} | mounts)
+    # The file may have the security of the broker, so a node with data refuses it, too.
+    refused = docker_run(network, {}, {IMAGE.volume: own} | mounts)
+    assert refused.process and refused.process.wait(PATIENCE) == 2
+    second = docker_run(network, {}, {IMAGE.volume: own, "/var/lib/kafka/data": other})
     wait_until_healthy(second)
-    status = failure(lambda: second.klamm("cluster status"))
-    assert all(path in status for path in mounts), status
+    assert "/var/lib/kafka/data" in failure(lambda: second.klamm("cluster status"))
 
 
 def image_runs_with_any_user(network: Network) -> None:

@@ -25,6 +25,7 @@ pub mod logging;
 pub mod memory;
 pub mod metadata;
 pub mod metrics;
+pub mod nearby;
 pub mod nearest;
 pub mod open_connections;
 pub mod own_topics;

@@ -47,6 +47,7 @@ use klamm_base::events::Events;
 use klamm_base::ids::BrokerId;
 use klamm_base::logging::Logging;
 use klamm_base::metrics::Metrics;
+use klamm_base::nearby::Nearby;
 use klamm_base::tasks::Restarter;
 use klamm_base::time::Clock;
 use klamm_controller::ControllerHandle;
@@ -83,6 +84,8 @@ pub struct Broker {
     /// What logins of clients share.
     pub authentication: Authentication,
     pub sign_on: SignOn,
+    /// The addresses that need no authentication.
+    pub nearby: Nearby,
     /// `None` if it is off.
     pub audit: Option<Arc<AuditLog>>,
     /// What clients may do.

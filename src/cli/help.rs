@@ -11,7 +11,7 @@ pub const OF_KLAMM: Groups = &[
     ("Every day", "serve topic produce consume group doctor"),
     ("Applications", "schema share transaction"),
     ("Operation", "cluster config backup link health"),
-    ("Security", "user acl quota login whoami audit"),
+    ("Security", "user acl quota login logout whoami audit"),
     ("Tools", "bench dump completion man version"),
 ];
 

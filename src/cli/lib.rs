@@ -116,6 +116,8 @@ nouns! {
         user::UserArgs => |args, _| ended(user::run(args));
     login: "Log in with your company account",
         connect::sign_on::LoginArgs => |args, _| ended(connect::sign_on::run(args));
+    logout: "End the login of a profile, also at the identity provider",
+        connect::sign_on::LogoutArgs => |args, _| ended(connect::sign_on::log_out(args));
     whoami: "Show the user and the groups of this login",
         whoami::WhoamiArgs => |args, _| ended(whoami::run(args));
     audit: "Show who logged in, changed something or was refused",

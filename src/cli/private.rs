@@ -1,5 +1,4 @@
-//! Keeps the records and credentials of a node from the other users of the machine, if it is secured
-//! or has a shared directory.
+//! Keeps the records and credentials of a node from the other users of the machine.
 //!
 //! The data directory itself stays as it is: it may belong to another user, and clients on this machine
 //! read `security/ca.pem`. The group keeps the rights that the umask gives it, for example for backups.
@@ -13,18 +12,12 @@ use rustix::fs::Mode;
 use rustix::process::umask;
 use tracing::warn;
 
-use klamm_base::audit;
+use klamm_base::{audit, events};
 use klamm_node::METADATA_DIR;
 use klamm_storage::journal;
 use klamm_storage::names::{LogDirName, SET_ASIDE};
 
 const OTHERS: u32 = 0o007;
-
-/// Whether every user may write to a data directory, as in the image, which must run with any user.
-pub fn is_shared(dirs: &[String]) -> bool {
-    let is_open = |found: fs::Metadata| found.permissions().mode() & OTHERS == OTHERS;
-    dirs.iter().any(|dir| fs::metadata(dir).is_ok_and(is_open))
-}
 
 /// Applies to all files that this process creates from now on, and to those of earlier starts.
 pub fn keep_from_others(dirs: &[String]) {
@@ -48,6 +41,7 @@ fn has_data(name: &str) -> bool {
         SET_ASIDE,
         journal::FILE_NAME,
         audit::FILE_NAME,
+        events::FILE_NAME,
     ]
     .contains(&name)
         || name.starts_with("unused.")

@@ -15,7 +15,7 @@ const INTRODUCTION: &str = "\
 <!-- Generated from the declarations in src/cli by `KLAMM_REGENERATE=1 cargo test -p klamm-cli reference`. -->
 
 `klamm serve` runs a broker; the other commands manage, inspect and measure one. Most of them also
-work with Kafka; `doctor`, `audit`, `backup`, `link`, `health`, `login`, `whoami` and parts of `cluster` need klamm. `serve`, `dump`, `completion`, `man`, `version`,
+work with Kafka; `doctor`, `audit`, `backup`, `link`, `health`, `login`, `logout`, `whoami` and parts of `cluster` need klamm. `serve`, `dump`, `completion`, `man`, `version`,
 `config keys` and `config import` need no broker. `schema`, `produce --encode` and `consume --decode`
 use a [schema registry](schemas.md) over HTTP.
 

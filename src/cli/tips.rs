@@ -99,10 +99,10 @@ fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
         ClientError::Lost(error) => tip(error, command, user),
         ClientError::NoBroker(tried) => tried.iter().find_map(|error| tip(error, command, user)),
         ClientError::Closed { api: Some(_), .. } if user == ANONYMOUS => Some(
-            "the listener may require a login (--user NAME) or TLS (--ca FILE), or the broker is still joining its cluster".into(),
+            "the listener may require a login (--user NAME) or TLS (--ca FILE), the broker may refuse public addresses (anonymous.allowed.networks), or it is still joining its cluster".into(),
         ),
         ClientError::Closed { api: Some(_), .. } => Some(
-            "the listener may require TLS (--ca FILE), or the broker is still joining its cluster".into(),
+            "the listener may require TLS (--ca FILE), the user may have been deleted, or the broker is still joining its cluster".into(),
         ),
         _ => None,
     }

@@ -33,6 +33,8 @@ pub struct WhoamiArgs {
 struct Output {
     principal: String,
     groups: Vec<String>,
+    /// Whether the token lacks the groups claim, so that the deny ACLs of all groups apply.
+    has_unknown_groups: bool,
     is_authenticated: bool,
     is_super_user: bool,
     has_authorizer: bool,
@@ -52,6 +54,7 @@ pub fn run(args: WhoamiArgs) -> Result {
         let answer = Output {
             principal: format!("{USER}{}", &*session.user),
             groups: session.groups.iter().map(|it| it.to_string()).collect(),
+            has_unknown_groups: session.has_unknown_groups,
             is_authenticated: session.is_authenticated,
             is_super_user: session.is_super_user,
             has_authorizer: session.has_authorizer,
@@ -70,6 +73,9 @@ impl Output {
         };
         // One on each line, because their names can have commas and blanks.
         let groups = match &self.groups[..] {
+            [] if self.has_unknown_groups => {
+                "unknown, so the deny ACLs of all groups apply".to_owned()
+            }
             [] => "none".to_owned(),
             all => Vec::from_iter(all.iter().map(|it| escaped(it))).join("\n              "),
         };

@@ -42,6 +42,7 @@ pub mod moves;
 pub mod name;
 pub mod nodes;
 pub mod offsets;
+pub mod old_passwords;
 pub mod problem;
 pub mod producer;
 mod quorum;

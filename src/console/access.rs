@@ -12,8 +12,9 @@ use klamm_base::metadata::access::{
 };
 use klamm_client::acls::names::{CLUSTER, respelled};
 use klamm_client::acls::review::{Author, Change, review};
+use klamm_client::old_passwords::Nodes;
 use klamm_client::{acls, credentials};
-use klamm_web::{Caller, Error, Request, Response, response};
+use klamm_web::{Caller, Error, Login, Request, Response, response};
 
 /// The error code of a change that needs `yes=true`.
 const OBJECTION: u32 = 40910;
@@ -27,7 +28,8 @@ pub async fn users(_: Arc<Console>, request: Request) -> Result<Response, Error>
     Ok(response::json(&rows.collect::<Vec<_>>()))
 }
 
-/// The body is the password. With `new=true`, the user must not exist.
+/// The body is the password. With `new=true`, the user must not exist. Otherwise the answer is a sentence about the
+/// connections with an earlier password, which `close=true` closes.
 pub async fn set_password(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
     // Checked here, too, because salting takes milliseconds.
     check_cluster(&request.caller, AclOperation::Alter)?;
@@ -44,8 +46,15 @@ pub async fn set_password(_: Arc<Console>, mut request: Request) -> Result<Respo
         return Err(Error::new(409, format!("user {name} exists")));
     }
     let runtime = Handle::current();
-    compute(move || runtime.block_on(credentials::set_password(&client, &name, &password)))
+    let (setter, user) = (client.clone(), name.clone());
+    compute(move || runtime.block_on(credentials::set_password(&setter, &user, &password)))
         .await??;
+    if !request.flag("new")
+        && let Some(nodes) = Nodes::connect(&client).await?
+    {
+        let old = nodes.old_connections(&name, request.flag("close")).await?;
+        return Ok(response::json(&old.text()));
+    }
     Ok(response::no_content())
 }
 
@@ -81,6 +90,16 @@ pub async fn rules(console: Arc<Console>, request: Request) -> Result<Response, 
 pub async fn add_rules(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
     let mut rules = given_rules(&mut request).await?;
     for rule in &mut rules {
+        if rule
+            .principal
+            .split_once(':')
+            .is_some_and(|(_, name)| name.trim().is_empty())
+        {
+            return Err(Error::new(
+                400,
+                "a rule needs the name of a user or a group",
+            ));
+        }
         rule.resource = respelled(rule.resource.clone());
     }
     let change = Change {
@@ -115,6 +134,7 @@ async fn confirm(caller: &Caller, insists: bool, change: Change<'_>) -> Result<V
     let author = Author {
         user: Some(caller.session.principal().name().to_owned()),
         groups: caller.session.groups().clone(),
+        has_token: matches!(caller.login, Login::Token(_)),
         host: caller.session.origin().peer.ip(),
     };
     let review = review(caller.client(), &author, &change).await?;

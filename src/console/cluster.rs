@@ -37,6 +37,7 @@ pub async fn session(console: Arc<Console>, request: Request) -> Result<Response
     Ok(response::json(&json!({
         "principal": session.principal().to_string(),
         "groups": Vec::from_iter(session.groups().names()),
+        "has_unknown_groups": session.groups().is_unknown(),
         "is_authenticated": session.is_authenticated(),
         "may_administer": session.may_on_cluster(AclOperation::Alter),
         "has_authorizer": broker.access.authorizer().is_some(),

@@ -11,6 +11,7 @@ use klamm_base::config::protection::Protection;
 use klamm_base::config::{BrokerConfig, Settings};
 use klamm_base::memory::Share;
 use klamm_base::metrics::Metrics;
+use klamm_base::nearby::Nearby;
 use klamm_broker::Broker;
 use klamm_broker::access::Access;
 use klamm_broker::cluster_view::current_config::Effective;
@@ -64,6 +65,7 @@ pub(super) fn assemble(
         peers,
         audit,
         sign_on: Default::default(),
+        nearby: Nearby::new(&config.network.anonymous_allowed_networks),
         authentication: Default::default(),
         access: Access::new(&config.authorizer),
         quotas: Quotas::new(&config.quota),

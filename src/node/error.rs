@@ -74,6 +74,8 @@ pub enum StartError {
     Rejected(#[from] Rejection),
     #[error("{0}. {advice}", advice = crate::advertised::ADVICE)]
     Occupied(crate::advertised::Occupied),
+    #[error("{0}. {advice}", advice = crate::other_cluster::ADVICE)]
+    OtherCluster(#[from] crate::other_cluster::OtherCluster),
     #[error("the node was stopped before it served")]
     Stopped,
     #[error("cannot set aside the unused cluster in {}: {source}. Start again with an empty directory", dir.display())]

@@ -28,6 +28,7 @@ mod listening;
 mod machine;
 
 mod observe;
+pub mod other_cluster;
 mod others;
 mod stages;
 mod standing;

@@ -14,6 +14,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::catching_up::{self, CatchingUp};
+use klamm_base::config::BrokerConfig;
 use klamm_base::ids::{BrokerId, NO_LEADER, TopicPartition};
 use klamm_base::logging::EventCounts;
 use klamm_base::metadata::MetadataImage;
@@ -24,6 +25,7 @@ use klamm_base::metrics::partitions::PartitionGauges;
 use klamm_base::metrics::quorum::QuorumGauges;
 use klamm_base::metrics::replication::FetchSessionGauges;
 use klamm_base::metrics::{Exporter, Metrics, Samples};
+use klamm_base::nearby::Nearby;
 use klamm_base::time::Clock;
 use klamm_broker::Broker;
 use klamm_http::monitoring::{App, Check, Probe, Readiness};
@@ -54,10 +56,10 @@ pub(super) fn app(
     metrics: Arc<Metrics>,
     log: Option<Arc<EventCounts>>,
     clock: Clock,
-    per_partition: bool,
+    config: &BrokerConfig,
     is_preparing: Arc<AtomicBool>,
 ) -> Arc<App> {
-    let runtime = Handle::current();
+    let (runtime, per_partition) = (Handle::current(), config.node.http_metrics_per_partition);
     let mut exporter = Exporter::new(metrics, runtime.metrics(), per_partition).source({
         let place = place.clone();
         move |out| match place.get() {
@@ -92,11 +94,15 @@ pub(super) fn app(
         )]),
     };
     let connections = move || {
-        let describe = |node: &Observed| node.broker.connections.describe(node.broker.id);
-        let open = connected.get().map(describe).unwrap_or_default();
-        serde_json::to_string(&open).expect("strings and numbers can be written")
+        let open = match connected.get() {
+            Some(node) if node.broker.protection().is_secured() => return None,
+            Some(node) => node.broker.connections.describe(node.broker.id),
+            None => Default::default(),
+        };
+        Some(serde_json::to_string(&open).expect("strings and numbers can be written"))
     };
-    App::new(exporter, clock, readiness, connections)
+    let nearby = Nearby::new(&config.network.anonymous_allowed_networks);
+    App::new(exporter, clock, readiness, connections, nearby)
 }
 
 impl Observed {
@@ -134,7 +140,8 @@ impl Observed {
             }
         });
         let now = broker.clock.mono();
-        out.quotas(QuotaKind::ALL.map(|kind| broker.quotas.gauges(kind, now)));
+        let quotas = QuotaKind::ALL.map(|kind| broker.quotas.gauges(kind, now));
+        out.quotas(quotas, !broker.protection().is_secured());
         out.replication_lag(broker.replication.following.max_lag());
         broker.replication.collect(out, now);
         let time_limit = Cell::new(STUCK_TIMEOUT);

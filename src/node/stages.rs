@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::{Machine, StartError, Upkeep, last_start, others};
-use klamm_base::config::def::sasl::{GROUPS_CLAIM, USER_PREFIX};
+use klamm_base::config::def::sasl::GROUPS_CLAIM;
 use klamm_base::config::protection::DOWNGRADE;
 use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
 use klamm_base::disk::{Disk, GuardedDisk};
@@ -41,19 +41,6 @@ pub(super) fn warn_about(settings: &Settings) {
         if !security.is_some_and(|it| it.protocol.has_sasl()) {
             warn!(
                 "{key} opens this node to the network: it has the security of listener {name}, which is meant for this machine and asks for no password"
-            );
-        }
-    }
-    for listener in config.network.listeners() {
-        let oauth = config.listener(&listener.name).and_then(|it| it.oauth());
-        if let Some(oauth) = oauth
-            && oauth.lacks_user_prefix()
-            && config.authorizer.is_enabled()
-        {
-            warn!(
-                listener = listener.name,
-                claim = oauth.sasl_oauthbearer_sub_claim_name,
-                "a token that names a user of this cluster, such as admin, gets the rights of that user; set {USER_PREFIX}, for example to sso:, and add it to the ACLs of the provider's users. An empty value confirms that the names are the same users"
             );
         }
     }

@@ -18,6 +18,7 @@ use super::advertised::Watch;
 use super::audit::Audit;
 use super::identity::{self, Identity};
 use super::listening::{Sockets, bind, serve};
+use super::other_cluster::Seeds;
 use super::unread;
 use super::unused::Existing;
 use super::{
@@ -149,7 +150,7 @@ impl Start {
             self.metrics.clone(),
             self.launch.logging.as_ref().map(|it| it.counts().clone()),
             self.launch.machine.clock.clone(),
-            config.node.http_metrics_per_partition,
+            config,
             self.launch.is_preparing.clone(),
         );
         self.vital("monitoring", listener.serve(app, self.stop.clone()));
@@ -308,6 +309,10 @@ impl Start {
         let store = self.launch.machine.store.clone();
         let tier = Tier::start(&broker, store, self.launch.is_temporary_copy, tasks, stop);
         let stop_serving = stop.child_token();
+        let seeds = Seeds::of(
+            &broker,
+            bound[config.node_listener()].tls().map(|it| it.client()),
+        );
         let mut serve = || {
             let bound = std::mem::take(&mut bound);
             serve(bound, &broker, &config, tasks, &stop_serving)
@@ -327,6 +332,9 @@ impl Start {
         let joining = async {
             learned?;
             claim_directory(&broker, previous, last_epoch).await?;
+            if !self.is_new {
+                self.check_seeds(&broker, seeds, &places).await?;
+            }
             let places = is_member.then_some(&places[..]);
             stages::join(&broker, &config, &registration, places).await
         };
@@ -393,6 +401,27 @@ impl Start {
             publisher: Some(publisher),
             first_start: None,
         })
+    }
+
+    /// Calls the other members meanwhile, so that one that has lost its disk returns to this cluster.
+    async fn check_seeds(
+        &self,
+        broker: &Arc<Broker>,
+        seeds: Seeds,
+        places: &[Address],
+    ) -> Result<(), StartError> {
+        let is_open = tokio::select! {
+            biased;
+            checked = seeds.check() => checked?,
+            never = others::find(broker, places) => never,
+        };
+        if is_open {
+            self.vital(
+                "join-address",
+                seeds.watch(broker.clone(), self.stop.clone()),
+            );
+        }
+        Ok(())
     }
 
     fn buffer_audit_records(&self, audit: Option<&Arc<Audit>>) {

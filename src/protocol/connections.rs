@@ -1,4 +1,4 @@
-//! The request with which a command or the console lists the clients of a node.
+//! The requests with which a command or the console lists and closes the connections of a node.
 
 use kafka_protocol::protocol::StrBytes;
 
@@ -32,6 +32,26 @@ fields! {
 }
 
 api!(10_080, 0..=0, DescribeConnectionsRequest => DescribeConnectionsResponse);
+
+fields! {
+    /// For the connections of a user that have authenticated with an earlier password.
+    CloseConnectionsRequest {
+        user: StrBytes,
+        /// The node first applies the metadata up to here.
+        metadata_offset: i64,
+        /// Only count them.
+        is_dry_run: bool,
+    }
+
+    CloseConnectionsResponse {
+        error_code: i16,
+        count: i32,
+        /// The metadata that the node has applied.
+        metadata_offset: i64,
+    }
+}
+
+api!(10_081, 0..=0, CloseConnectionsRequest => CloseConnectionsResponse);
 
 impl From<OpenConnection> for DescribedConnection {
     fn from(open: OpenConnection) -> Self {

@@ -17,6 +17,10 @@ fields! {
         user: Option<StrBytes>,
         /// The groups in its token.
         [tag 0] groups: Vec<StrBytes> = Vec::new(),
+        /// Whether its token lacks the groups claim.
+        [tag 1] has_unknown_groups: bool = false,
+        /// The claim `sub` of its token, for the audit log.
+        [tag 2] subject: Option<StrBytes> = None,
     }
 }
 

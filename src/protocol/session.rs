@@ -16,6 +16,8 @@ fields! {
         is_super_user: bool,
         /// Until the client must log in again; null if it need not.
         remaining_ms: Option<i64>,
+        /// Whether the deny ACLs of all groups apply, because the token lacks the groups claim.
+        [tag 0] has_unknown_groups: bool = false,
     }
 }
 

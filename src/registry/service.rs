@@ -151,9 +151,13 @@ impl Service {
             Ok(decision.answer)
         };
         let attempts = self.reader.node.stop().run_until_cancelled(attempts);
-        let result = timeout_at(deadline, attempts).await.ok().flatten();
+        let result: Option<Result<T, Error>> = timeout_at(deadline, attempts).await.ok().flatten();
         match &result {
             Some(Ok(_)) => {}
+            // The records may be in the log, although the write has failed.
+            Some(Err(error)) if error.status().is_server_error() => {
+                change.fail(ErrorCode::UnknownServerError.code())
+            }
             Some(Err(_)) => change.fail(ErrorCode::InvalidRequest.code()),
             None => change.fail(ErrorCode::RequestTimedOut.code()),
         }

@@ -21,6 +21,8 @@ pub enum Closed {
     Stopping,
     /// The client could not authenticate itself. The reason was logged.
     NotAuthenticated,
+    /// The user or the token of the client was deleted, or an administrator has closed the connection.
+    Revoked,
     /// The client sent the beginning of a request, and the rest did not arrive in time.
     Stalled(Stalled),
     /// The client does not read its responses, and their memory is needed.

@@ -41,6 +41,7 @@ use crate::write_budget::WriteBudget;
 use klamm_base::disk;
 use klamm_base::metrics::Exchange;
 use klamm_base::tasks::{ThreadHandle, step_aside};
+use klamm_broker::api::audit::NO_MECHANISM;
 use klamm_broker::api::dispatch::{Dispatched, dispatch};
 use klamm_broker::api::reply::Pending;
 use klamm_broker::api::session::Session;
@@ -64,6 +65,9 @@ const VERIFIED_AT_ONCE: usize = 1 << 20;
 
 /// A client that takes no byte of a response for this long has stopped reading.
 const STOPPED_AFTER: Duration = Duration::from_secs(5);
+
+/// How long a revoked connection may wait for its pending responses. A user that deletes itself needs the last one.
+const REVOKED_GRACE: Duration = Duration::from_secs(1);
 
 enum QueuedResponse {
     Ready(Outbox),
@@ -142,6 +146,7 @@ impl Connection {
     ) -> Self {
         let (now, idle_after) = (Instant::now(), shared.idle_after);
         Self {
+            stop: Box::pin(session.ending(&shared.stop).cancelled_owned()),
             stream,
             session,
             admission,
@@ -164,7 +169,6 @@ impl Connection {
             last_read: 0,
             verified_len: 0,
             verified_at: 0,
-            stop: Box::pin(shared.stop.clone().cancelled_owned()),
             stopping: false,
             write_budget: WriteBudget::default(),
             fences: shared.fences.clone(),
@@ -258,6 +262,9 @@ impl Connection {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
         if !self.stopping && self.stop.as_mut().poll(cx).is_ready() {
             self.stopping = true;
+            if self.session.is_revoked() {
+                self.set_timer(Instant::now() + REVOKED_GRACE);
+            }
         }
         if let Poll::Ready(closed) = self.poll_timer(cx) {
             return Poll::Ready(closed);
@@ -485,6 +492,7 @@ impl Connection {
         }
         let is_done = self.is_ending() && self.answers.is_empty();
         is_done.then(|| match self.session.follower() {
+            _ if self.session.is_revoked() => Closed::Revoked,
             _ if self.stopping => Closed::Stopping,
             Some(_) => Closed::Stream,
             None => Closed::NotAuthenticated,
@@ -610,6 +618,9 @@ impl Connection {
 
     fn poll_timer(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
         while self.timer.as_mut().poll(cx).is_ready() {
+            if self.session.is_revoked() {
+                return Poll::Ready(Closed::Revoked);
+            }
             let now = Instant::now();
             self.muted_until.take_if(|end| *end <= now);
             if let Some(stalled) = self.input.stalled(now) {
@@ -618,6 +629,10 @@ impl Connection {
             let login_deadline = self.session.login_deadline();
             if login_deadline.is_some_and(|end| now >= end) {
                 let reason = "the client did not authenticate itself in time";
+                // Health checks of load balancers send nothing.
+                if self.session.traffic().requests() > 0 {
+                    self.session.audit_failed_login(NO_MECHANISM, None, reason);
+                }
                 return Poll::Ready(Closed::Refused(reason.into()));
             }
             let silent = now.saturating_duration_since(self.last_active);

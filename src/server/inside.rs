@@ -49,6 +49,8 @@ impl Shared {
                 peer: text(&origin.peer.to_string()),
                 user: origin.principal.as_ref().map(|it| text(it.name())),
                 groups: origin.groups.names().map(text).collect(),
+                has_unknown_groups: origin.groups.is_unknown(),
+                subject: origin.subject.as_deref().map(text),
             };
             connection.send_version(&request, VERSION).await?;
         }

@@ -31,9 +31,11 @@ use klamm_base::metrics::http::Part;
 use klamm_base::metrics::{Ended, ListenerMetrics};
 use klamm_base::system::system;
 use klamm_base::tasks::{blocking, catching, join_all, spawn_isolated};
+use klamm_base::visible::escaped;
 use klamm_broker::Broker;
 use klamm_broker::api::session::{ProvenNode, Session};
 use klamm_broker::doctor::causes::access::Closing;
+use klamm_network::security::sasl::{Identity, Source};
 use klamm_network::security::tls::{ServerTls, binding};
 use klamm_protocol::peer::Purpose;
 
@@ -305,6 +307,11 @@ impl Listener {
                     Ended::Invalid
                 }
                 Closed::NotAuthenticated => Ended::Invalid,
+                Closed::Revoked => {
+                    let user = escaped(ended.principal().name());
+                    info!(%peer, %user, "connection closed: its credentials were revoked");
+                    Ended::Invalid
+                }
                 Closed::Idle => {
                     debug!(%peer, "connection closed: idle for longer than connections.max.idle.ms");
                     Ended::Idle
@@ -386,6 +393,7 @@ async fn open(
     session: &Session,
 ) -> Result<Stream, Closed> {
     let Some(tls) = tls else {
+        session.check_address();
         return Ok(Stream::Plain(socket));
     };
     session.set_tls_config(tls.config());
@@ -413,9 +421,10 @@ async fn open(
             .map_err(Closed::Refused)
             .inspect_err(report)?
     {
-        session.audit_login("TLS", &principal);
+        session.audit_login("TLS", &Identity::of(principal.name(), Source::Other));
         session.authenticated_as(principal);
     }
+    session.check_address();
     Ok(Stream::Tls(Box::new(stream)))
 }
 

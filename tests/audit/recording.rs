@@ -1,13 +1,19 @@
 //! What is recorded, and how `klamm audit` selects it.
 
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
-use kafka_protocol::messages::{AlterConfigsRequest, UpdateFeaturesRequest};
+use kafka_protocol::messages::{
+    AlterConfigsRequest, DeleteRecordsRequest, TopicName, UpdateFeaturesRequest,
+};
 
 use super::records::{ON, summary, wait_for};
 use super::{launch, login, terminal};
 use crate::authorization::rights::log_in;
 use crate::http::client::Http;
+use crate::sasl::login::is_served;
 use crate::support::Client;
 use crate::support::everyday::batch;
 use crate::support::process::Launch;
@@ -173,4 +179,56 @@ fn repetitions_are_counted_and_a_clean_stop_loses_none() {
         .contains("7200000")
         .then_some(())
     });
+}
+
+#[test]
+fn change_of_some_partitions_is_not_recorded_as_failed() {
+    let broker = Launch::with(&ON).in_memory().start();
+    let at = terminal(broker.bootstrap());
+    at.ok("topic create t --partitions 2");
+    let mut client = Client::connect(broker.address());
+    client.produce("t", &[b"x"]);
+    let partition = |index| {
+        DeleteRecordsPartition::default()
+            .with_partition_index(index)
+            .with_offset(1)
+    };
+    let topic = DeleteRecordsTopic::default()
+        .with_name(TopicName("t".into()))
+        .with_partitions(vec![partition(0), partition(1)]);
+    client.call(
+        2,
+        &DeleteRecordsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(30_000),
+    );
+    wait_for(
+        &at,
+        "",
+        &["User:ANONYMOUS change Success DeleteRecords topic:t"],
+    );
+    let shown = at.ok("audit --topic t");
+    let line = shown.lines().last().unwrap();
+    assert!(
+        line.contains(" partial ") && line.ends_with("OFFSET_OUT_OF_RANGE in partition 1"),
+        "{shown}"
+    );
+}
+
+#[test]
+fn clients_that_are_refused_before_they_name_a_user_are_recorded() {
+    let broker = launch(&[]).in_memory().start();
+    assert!(!is_served(&mut Client::connect(broker.address())));
+    for header in ["Basic !", "Digest x"] {
+        Http::to(broker.address())
+            .with("authorization", header)
+            .get("/topics")
+            .error(401);
+    }
+    let expected = [
+        "unknown login Failure no credentials",
+        "unknown login Failure HTTP Basic",
+        "unknown login Failure HTTP",
+    ];
+    wait_for(&terminal(broker.bootstrap()), &login("admin"), &expected);
 }

@@ -16,6 +16,7 @@ mod recorded;
 pub mod rights;
 mod row;
 mod share_requests;
+mod strangers;
 mod teams;
 pub mod tokens;
 mod topic_requests;

@@ -1,13 +1,16 @@
 //! Rules for the groups in tokens, as `docs/acls.md` describes them.
 
+use kafka_protocol::messages::CreateDelegationTokenRequest;
 use klamm_base::ErrorCode::{self, TopicAuthorizationFailed};
 use serde_json::json;
 
 use super::rights::{self, ALLOW, DENY, acl, create, secured};
 use super::tokens::{self, log_in, token};
+use crate::audit::records;
 use crate::cli::terminal::Terminal;
 use crate::http::client::Http;
 use crate::sasl::delegation_tokens;
+use crate::sasl::login::{handshake, scram, send};
 use crate::support::everyday::batch;
 use crate::support::process::{BrokerProcess, Launch};
 use crate::support::waiting::eventually;
@@ -183,6 +186,20 @@ fn http_has_the_groups_on_every_node() {
             assert_eq!(status(node, &[], partition), 403);
         }
     }
+    at.ok(&format!("acl allow sso:ann read t {ADMIN}"));
+    let without_claim = tokens::with_claims(json!({"sub": "ann"}));
+    for node in &nodes {
+        for partition in 0..3 {
+            eventually("the right", || {
+                (status(node, &[], partition) == 200).then_some(())
+            });
+            let path = format!("/topics/t/partitions/{partition}/records");
+            assert_eq!(
+                over_http(node.address(), &without_claim).get(&path).status,
+                403
+            );
+        }
+    }
 }
 
 #[test]
@@ -311,21 +328,149 @@ fn rules_without_the_claim_are_noticed_until_it_is_set() {
 }
 
 #[test]
-fn node_warns_if_a_provider_can_name_local_users() {
-    let [mechanisms, keys, audience, ..] = tokens::settings();
-    let name = "sasl.oauthbearer.sub.claim.name=preferred_username";
-    for (prefix, warns) in [(&[][..], true), (&["sasl.oauthbearer.user.prefix="], false)] {
-        let broker = launch(&[&[mechanisms, keys, audience, name], prefix].concat())
+fn provider_names_local_users_only_if_the_operator_says_so() {
+    let [mechanisms, keys, issuer, audience, ..] = tokens::settings();
+    let without = [mechanisms, keys, issuer, audience];
+    launch(&without)
+        .refused()
+        .says(&["needs sasl.oauthbearer.user.prefix"]);
+    // With the second prefix, the provider's `min` would be the user `admin`.
+    for (prefix, name, status) in [("", "admin", 200), ("ad", "min", 401)] {
+        let prefix = format!("sasl.oauthbearer.user.prefix={prefix}");
+        let broker = launch(&[&without[..], &[&prefix]].concat())
             .in_memory()
             .start();
-        assert_eq!(
-            broker.said().contains("set sasl.oauthbearer.user.prefix"),
-            warns
-        );
-        let token = tokens::with_claims(json!({"preferred_username": "admin"}));
-        let session = over_http(broker.address(), &token)
-            .get("/console/api/session")
-            .ok();
-        assert_eq!(session["principal"], "User:admin");
+        let http = over_http(broker.address(), &tokens::with_claims(json!({"sub": name})));
+        assert_eq!(http.get("/console/api/users").status, status);
     }
+}
+
+#[test]
+fn token_without_the_groups_claim_escapes_no_denial() {
+    let node = with_topic(&["sasl.oauthbearer.users.without.groups=sso:app"]);
+    create(
+        &mut rights::connect(&node, "admin"),
+        vec![acl("*", ALLOW, "WRITE topic t")],
+    );
+    let of = |name: &str| tokens::with_claims(json!({"sub": name}));
+    for (name, expected) in [("ivy", Err(TopicAuthorizationFailed)), ("app", Ok(()))] {
+        let mut client = node.connect();
+        log_in(&mut client, &of(name));
+        assert_eq!(write(&mut client), expected, "{name}");
+    }
+    let answer = over_http(node.address(), &of("ivy")).get("/topics/t");
+    assert!(
+        answer
+            .body
+            .contains("sasl.oauthbearer.users.without.groups"),
+        "{answer:?}"
+    );
+    let at = terminal(node.address());
+    at.file("ivy", of("ivy"));
+    let shown = at.ok("whoami --mechanism OAUTHBEARER --password-file ivy");
+    assert!(shown.contains("groups        unknown"), "{shown}");
+}
+
+#[test]
+fn delegation_token_escapes_no_denial_and_is_named_in_the_audit_log() {
+    let audited = ["delegation.token.secret.key=k", "audit.access.topics=*"];
+    let node = with_topic(&[&audited[..], &records::ON].concat());
+    let mut admin = rights::connect(&node, "admin");
+    create(&mut admin, vec![acl("sso:ivy", ALLOW, "WRITE topic t")]);
+    let request = CreateDelegationTokenRequest::default()
+        .with_owner_principal_type(Some("User".into()))
+        .with_owner_principal_name(Some("sso:ivy".into()));
+    let token = admin.call(3, &request);
+    let mut holder = node.connect();
+    let password = klamm_base::base64::encode(&token.hmac);
+    assert_eq!(
+        scram(&mut holder, &token.token_id, &password, ",tokenauth=true").error_code,
+        0
+    );
+    assert_eq!(write(&mut holder), Err(TopicAuthorizationFailed));
+
+    let at = terminal(node.address());
+    records::wait_for(&at, ADMIN, &["User:sso:ivy denial Failure WRITE topic:t"]);
+    let shown = at.ok(&format!("audit --principal admin {ADMIN}"));
+    let naming = format!("(delegation token {}, created by admin)", &*token.token_id);
+    assert_eq!(
+        shown.matches(&naming).count(),
+        2,
+        "the login and the denial: {shown}"
+    );
+}
+
+#[test]
+fn audit_log_has_the_account_and_the_groups_of_a_token_or_why_it_is_rejected() {
+    let named = ["sasl.oauthbearer.sub.claim.name=name"];
+    let node = with_topic(&[&named[..], &records::ON].concat());
+    let claims = json!({"sub": "7f3a", "name": "ann", "groups": ["ops"]});
+    over_http(node.address(), &tokens::with_claims(claims)).get("/topics/t");
+    // Like librdkafka, this client does not acknowledge the rejection.
+    let mut client = node.connect();
+    handshake(&mut client, "OAUTHBEARER");
+    let foreign = tokens::with_claims(json!({"name": "bob", "aud": "other"}));
+    send(
+        &mut client,
+        &format!("n,,\x01auth=Bearer {foreign}\x01\x01"),
+    );
+
+    let expected = [
+        "User:sso:ann login Success HTTP Bearer",
+        "User:sso:ann denial Failure DESCRIBE topic:t",
+        "unknown login Failure OAUTHBEARER",
+    ];
+    let all = records::wait_for(&terminal(node.address()), ADMIN, &expected);
+    let [login, denial, refusal] =
+        expected.map(|it| all.iter().find(|one| records::summary(one) == it).unwrap());
+    assert_eq!(login["user"]["groups"], json!([{"name": "ops"}]));
+    assert_eq!(denial["actor"]["user"]["uid"], "7f3a");
+    assert!(
+        refusal["status_detail"]
+            .to_string()
+            .contains("its claim aud"),
+        "{refusal}"
+    );
+}
+
+#[test]
+fn administrator_with_a_token_is_asked_before_the_last_password_goes() {
+    let node = with_topic(&["super.users=User:admin;User:root;Group:admins"]);
+    let at = terminal(node.address());
+    let boss = as_member(&at, "boss", &["admins"]);
+    for name in ["root", "other"] {
+        at.ok(&format!("user create {name} {boss}"));
+    }
+    at.fails(
+        1,
+        &format!("user delete root {boss}"),
+        &["while the identity provider is down"],
+    );
+    let http = over_http(node.address(), &token("boss", &["admins"]));
+    http.delete("/console/api/user?name=root").error(40910);
+    at.ok(&format!("user delete other {boss}"));
+}
+
+#[test]
+fn denial_for_a_name_without_the_prefix_is_noticed() {
+    let node = with_topic(&[]);
+    let at = terminal(node.address());
+    at.fails(
+        0,
+        &format!("acl deny ann read t {ADMIN}"),
+        &["of that name is sso:ann"],
+    );
+    assert!(
+        !at.run(&format!("acl deny sso:ann read t {ADMIN}"))
+            .stderr
+            .contains("warning")
+    );
+    let blank = json!([{
+        "principal": "User: ", "permission": "ALLOW", "operation": "READ", "host": "*",
+        "resource_type": "TOPIC", "resource_name": "t", "pattern_type": "LITERAL",
+    }]);
+    Http::to(node.address())
+        .as_user("admin", "x")
+        .post("/console/api/acls", blank)
+        .error(400);
 }

@@ -16,10 +16,11 @@ static KEYS: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// The last one is the claim for groups.
-pub fn settings() -> [&'static str; 5] {
+pub fn settings() -> [&'static str; 6] {
     [
         "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,OAUTHBEARER",
         &KEYS,
+        "sasl.oauthbearer.expected.issuer=me",
         "sasl.oauthbearer.expected.audience=kafka",
         "sasl.oauthbearer.user.prefix=sso:",
         "sasl.oauthbearer.groups.claim.name=groups",

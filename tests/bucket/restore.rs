@@ -259,6 +259,59 @@ fn a_restore_names_the_access_that_returns_and_gives_no_schema_id_again() {
 }
 
 #[test]
+fn a_restore_without_a_time_keeps_the_revocations_after_its_restore_point() {
+    let authorizer = [
+        "authorizer.class.name=StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
+    ];
+    let (mut site, directory) =
+        Site::with_directory(&[DEFAULT_INTERVAL, authorizer[0], authorizer[1]]);
+    for line in [
+        "user create former",
+        "user create rotated",
+        "acl allow rotated read t",
+        "backup now",
+    ] {
+        site.at.ok(line);
+    }
+    for line in [
+        "user set-password rotated",
+        "acl remove rotated --yes",
+        "user create new",
+        "user delete former --yes",
+    ] {
+        site.at.ok(line);
+    }
+    let dry_run = format!("backup restore --from-bucket {} --dry-run", directory.url());
+    let report = eventually("the upload", || {
+        let report = site.at.json(&dry_run);
+        (report["kept_revocations"][0] == "deleted user former").then_some(report)
+    });
+    assert_eq!(
+        report["kept_revocations"].as_array().unwrap().len(),
+        3,
+        "{report}"
+    );
+    assert_eq!(report["deleted_users"], json!([]));
+    site.node.kill();
+    site.at.ok(&format!(
+        "backup restore --from-bucket {} --data new",
+        directory.url()
+    ));
+    let settings = [&directory.setting(), authorizer[0], authorizer[1]];
+    let node = Launch::with(&settings)
+        .data(site.at.dir().join("new"))
+        .start();
+    let at = Terminal::of(node.bootstrap());
+    let users = at.ok("user list");
+    assert!(
+        users.contains("new") && users.contains("rotated") && !users.contains("former"),
+        "{users}"
+    );
+    assert!(!at.ok("acl list").contains("rotated"));
+}
+
+#[test]
 fn a_secured_cluster_comes_back_secured_with_its_users_and_acls() {
     let (at, directory) = (Terminal::without_broker(), Directory::new());
     let serve = |more: &str| {

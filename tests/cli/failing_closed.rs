@@ -112,6 +112,20 @@ fn other_users_of_the_machine_read_only_the_authority() {
 }
 
 #[test]
+fn files_of_a_node_without_authentication_are_private() {
+    let at = Terminal::without_broker();
+    let node = Served::start(&at, SECURE);
+    let broker = format!("-b {}", node.address());
+    at.ok(&format!("topic create salaries {broker}"));
+    at.ok_with("confidential\n", &format!("produce salaries {broker}"));
+    node.stop();
+    for secret in ["confidential", "salaries"] {
+        let public = public_files(&at.dir().join("data"), secret.as_bytes());
+        assert_eq!(public, [""; 0]);
+    }
+}
+
+#[test]
 fn imported_placeholders_are_read_at_each_start() {
     let at = Terminal::without_broker();
     at.file("secrets.properties", "\u{feff}admin = from-a-file\r\n");

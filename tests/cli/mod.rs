@@ -16,6 +16,7 @@ mod first_mistakes;
 mod first_topics;
 mod groups;
 mod operating;
+mod other_clusters;
 mod queues;
 mod records;
 mod restarts;

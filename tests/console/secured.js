@@ -31,6 +31,7 @@ function start(node) {
     `sasl.oauthbearer.jwks.endpoint.url=file://${keys}`,
     "sasl.oauthbearer.expected.audience=klamm",
     "sasl.oauthbearer.expected.issuer=tests",
+    "sasl.oauthbearer.user.prefix=",
     "sasl.oauthbearer.groups.claim.name=groups",
     "authorizer.class.name=StandardAuthorizer",
     "super.users=User:admin",

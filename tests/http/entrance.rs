@@ -173,7 +173,7 @@ fn clients_cannot_send_what_nodes_send_for_them() {
         listener: text("PLAINTEXT"),
         peer: text("127.0.0.1:1"),
         user: Some(text("admin")),
-        groups: Vec::new(),
+        ..ActAsRequest::default()
     };
     assert!(node.connect().try_call(0, &act_as).is_err());
     assert!(

@@ -24,7 +24,9 @@ fn source(issuer: &Issuer) -> (TestNode, Terminal) {
     let node = TestNode::start(&[
         "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
         "sasl.enabled.mechanisms=OAUTHBEARER",
+        "sasl.oauthbearer.expected.issuer=me",
         "sasl.oauthbearer.expected.audience=kafka",
+        "sasl.oauthbearer.user.prefix=",
         "sasl.oauthbearer.clock.skew.seconds=0",
         "connections.max.reauth.ms=2000",
         &format!(

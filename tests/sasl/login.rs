@@ -15,8 +15,10 @@ use crate::support::process::{BrokerProcess, Launch};
 /// Switches the default listener of the test helpers to SASL.
 pub const SASL: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT";
 /// All mechanisms, and short delays for failed logins.
-pub const SETTINGS: [&str; 3] = [
+pub const SETTINGS: [&str; 5] = [
     SASL,
+    "sasl.oauthbearer.expected.issuer=me",
+    "sasl.oauthbearer.user.prefix=",
     "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
     "connection.failed.authentication.delay.ms=1",
 ];

@@ -9,5 +9,7 @@ pub mod login;
 pub mod oauthbearer;
 mod passwords;
 mod protocol;
+mod providers;
+mod revocation;
 mod secrets;
 mod sessions;

@@ -81,6 +81,29 @@ impl Network {
         Ok(network)
     }
 
+    /// From now on, the connections of the test come from 198.51.100.7, and those of each host from an address in
+    /// 203.0.113.0/24. These ranges are reserved for documentation, and count as public.
+    pub fn use_public_addresses(&self) {
+        let change = || {
+            let router = own_namespace()?;
+            ip("address add 198.51.100.7/32 dev lo")?;
+            for (host, n) in self.hosts.iter().zip(1..) {
+                ip(&format!(
+                    "route replace 10.77.{n}.0/24 dev host{n} src 198.51.100.7"
+                ))?;
+                ip(&format!("route add 203.0.113.{n} via {}", host.address))?;
+                enter(&host.namespace)?;
+                ip(&format!("address add 203.0.113.{n}/32 dev eth0"))?;
+                ip(&format!(
+                    "route replace default via 10.77.{n}.1 src 203.0.113.{n}"
+                ))?;
+                enter(&router)?;
+            }
+            io::Result::Ok(())
+        };
+        change().expect("addresses and routes");
+    }
+
     /// Silently drops the packets of these links, each `(from, to)`, while `during` runs.
     pub fn cut(&self, links: &[(usize, usize)], during: impl FnOnce()) {
         let rules = |verb| {

@@ -31,6 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Launch {
     settings: Vec<String>,
     arguments: Vec<String>,
+    variables: Vec<(String, String)>,
     data: Vec<PathBuf>,
     in_memory: bool,
     on_older_kernel: bool,
@@ -94,6 +95,11 @@ impl Launch {
     /// Runs the broker as another user, which requires root.
     pub fn user(mut self, id: u32) -> Self {
         self.user = Some(id);
+        self
+    }
+
+    pub fn variable(mut self, name: &str, value: &str) -> Self {
+        self.variables.push((name.to_owned(), value.to_owned()));
         self
     }
 
@@ -238,6 +244,7 @@ impl Launch {
             command.env("CRASH_AT", point);
         }
         command
+            .envs(self.variables.iter().cloned())
             .env("PANIC_AT", &self.panic_at)
             .env("RUST_BACKTRACE", "1")
             .stdin(Stdio::null())

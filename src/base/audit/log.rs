@@ -115,7 +115,7 @@ impl AuditLog {
         if !config.is_enabled && !disk.exists(&dir.join(FILE_NAME)) {
             return None;
         }
-        let max_bytes = (memory::total() as usize / 64).min(3 << 20);
+        let max_bytes = (memory::total() as usize / 64).min(8 << 20);
         let capacity = if config.is_enabled {
             config.buffer_bytes as u64
         } else {
@@ -219,7 +219,12 @@ impl AuditLog {
             Class::Login | Class::Denial | Class::Access => true,
         };
         let used = queue.bytes[group.lane()];
-        if queue.is_closed || is_limited && used >= self.max_bytes {
+        let room = if group.entries[0].is_excess {
+            self.max_bytes / 4 * 3
+        } else {
+            self.max_bytes
+        };
+        if queue.is_closed || is_limited && used >= room {
             self.drop_group(&mut queue, &mut group);
             return;
         }

@@ -9,8 +9,9 @@
 //! - the first record of a change is on disk before the change begins, unless the buffer has failed
 //! - all other records never wait, and never fail their request
 //! - a record leaves the buffer only after the topic has it
-//! - every loss shows as a missing sequence number, a record of the drop or of a missing buffer, or an unclean stop
+//! - every loss shows as a missing sequence number, a record of the drop, of a mere count or of a missing buffer, or an unclean stop
 //! - records that any client can cause never use the second half of the buffer
+//! - a principal that causes many different records cannot displace those of other principals
 
 mod buffer;
 mod counting;
@@ -26,4 +27,4 @@ pub use buffer::{Chunk, FILE_NAME};
 pub use counting::Tally;
 pub use log::{AuditLog, Unrecorded};
 pub use ocsf::{LastStop, operations};
-pub use record::{Class, Client, Outcome, Record, Resource};
+pub use record::{Class, Client, Credential, Effect, Outcome, Record, Resource};

@@ -3,14 +3,16 @@
 use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
-use super::record::{Class, Entry, Outcome, Resource};
+use super::record::{Class, Client, Credential, Effect, Entry, Outcome, Resource};
 use crate::ids::BrokerId;
 
-/// The operations of [`Class::Node`].
+/// The operations of the log itself.
 pub mod operations {
     pub const START: &str = "Start";
     pub const STOP: &str = "Stop";
     pub const DROP: &str = "DropRecords";
+    /// Stands for different records of one class that were only counted.
+    pub const VARIOUS: &str = "Various";
     /// Has the sequence number 0, and comes before the start of its process.
     pub const WITHOUT_BUFFER: &str = "StartWithoutBuffer";
 }
@@ -40,7 +42,7 @@ pub(super) fn write(entry: &Entry, node: BrokerId, incarnation: Uuid, sequence: 
         _ => (6003, 3, "Update"),
     };
     let (status_id, status) = match record.outcome {
-        Outcome::Requested => (0, "Unknown"),
+        Outcome::Requested | Outcome::Unknown => (0, "Unknown"),
         Outcome::Done => (1, "Success"),
         Outcome::Failed => (2, "Failure"),
     };
@@ -67,14 +69,20 @@ pub(super) fn write(entry: &Entry, node: BrokerId, incarnation: Uuid, sequence: 
         },
         "dst_endpoint": this_node,
     });
-    // OCSF needs a name. No principal lacks a colon.
-    let user = json!({ "name": if record.client.principal.is_empty() { "unknown" } else { &record.client.principal } });
+    let user = user(&record.client);
     json["actor"] = match record.class {
         Class::Node => json!({ "app_name": "klamm" }),
         _ => json!({ "user": user, "app_name": record.client.id }),
     };
+    if let Credential::DelegationToken { id, creator } = &record.client.credential {
+        json["actor"]["session"] = json!({ "credential_uid": id, "issuer": creator });
+    }
     if record.class == Class::Login {
         json["user"] = user;
+        if !record.client.groups.is_empty() {
+            let groups = record.client.groups.iter();
+            json["user"]["groups"] = groups.map(|name| json!({ "name": name })).collect();
+        }
         json["auth_protocol_id"] = OTHER.into();
         json["auth_protocol"] = record.operation.into();
     } else {
@@ -97,6 +105,16 @@ pub(super) fn write(entry: &Entry, node: BrokerId, incarnation: Uuid, sequence: 
     serde_json::to_vec(&json).expect("it is plain data")
 }
 
+fn user(client: &Client) -> Value {
+    // OCSF needs a name. No principal lacks a colon.
+    let mut user =
+        json!({ "name": if client.principal.is_empty() { "unknown" } else { &client.principal } });
+    if let Credential::Token { subject } = &client.credential {
+        user["uid"] = json!(subject);
+    }
+    user
+}
+
 fn resource(resource: &Resource) -> Value {
     let fields = [
         ("change", &resource.change),
@@ -106,6 +124,9 @@ fn resource(resource: &Resource) -> Value {
     let mut data = Map::new();
     for (name, text) in fields.into_iter().filter(|(_, text)| !text.is_empty()) {
         data.insert(name.into(), json!(text));
+    }
+    if resource.effect != Effect::Done {
+        data.insert("result".into(), resource.effect.name().into());
     }
     json!({ "type": resource.kind, "name": resource.name, "data": data })
 }

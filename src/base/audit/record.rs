@@ -2,12 +2,16 @@
 //!
 //! Invariant: a text from a client has at most [`TEXT_BYTES`], and none is a secret or a part of a message.
 
+use std::sync::Arc;
+
 use serde_json::Value;
 use uuid::Uuid;
 
 use crate::ids::TimestampMs;
 
 const TEXT_BYTES: usize = 256;
+/// A login lists at most so many groups.
+const GROUPS_MAX: usize = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Class {
@@ -38,6 +42,46 @@ pub enum Outcome {
     Requested,
     Done,
     Failed,
+    /// A change may or may not take effect, for example after a timeout.
+    Unknown,
+}
+
+/// What has become of one resource of a change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Effect {
+    /// Also outside of the result of a change.
+    #[default]
+    Done,
+    /// Some of its partitions have changed, and others have not or may not.
+    Partial,
+    Unknown,
+    Failed,
+}
+
+impl Effect {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Done => "done",
+            Self::Partial => "partial",
+            Self::Unknown => "unknown",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+/// What a client has authenticated with, if the name of its user says too little.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Credential {
+    #[default]
+    Other,
+    /// The claim `sub`. It differs between two accounts that have had the same name.
+    Token {
+        subject: Arc<str>,
+    },
+    DelegationToken {
+        id: Arc<str>,
+        creator: Arc<str>,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -46,6 +90,9 @@ pub struct Client {
     pub principal: Box<str>,
     pub address: Box<str>,
     pub id: Box<str>,
+    pub credential: Credential,
+    /// Only in the record of a login.
+    pub groups: Vec<Box<str>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -59,6 +106,9 @@ pub struct Resource {
     pub rule: Box<str>,
     /// In the result of a change: Kafka's name of the error, or empty.
     pub error: Box<str>,
+    pub effect: Effect,
+    /// Set if the change is about only this partition. It is not written.
+    pub partition: Option<i32>,
 }
 
 /// Records are equal if they can be counted together.
@@ -85,6 +135,8 @@ pub(super) struct Entry {
     pub count: Option<(u64, TimestampMs)>,
     /// The fields of a record of [`Class::Node`].
     pub facts: Value,
+    /// Whether its principal has caused many other records in this minute. Such records are dropped first.
+    pub is_excess: bool,
 }
 
 pub(super) fn cut(text: &str) -> Box<str> {
@@ -97,7 +149,12 @@ impl Client {
             principal: cut(principal),
             address: cut(address),
             id: cut(id),
+            ..Self::default()
         }
+    }
+
+    pub fn with(self, credential: Credential) -> Self {
+        Self { credential, ..self }
     }
 }
 
@@ -149,13 +206,25 @@ impl Record {
         }
     }
 
+    pub fn with_groups<'a>(mut self, names: impl ExactSizeIterator<Item = &'a str>) -> Self {
+        let unlisted = names.len().saturating_sub(GROUPS_MAX);
+        self.client.groups = names.take(GROUPS_MAX).map(cut).collect();
+        match unlisted {
+            0 => self,
+            _ => self.noting(&format!("{unlisted} more groups are not listed")),
+        }
+    }
+
     /// About the memory that it takes.
     pub(super) fn bytes(&self) -> usize {
         let Client {
             principal,
             address,
             id,
+            groups,
+            ..
         } = &self.client;
+        let groups: usize = groups.iter().map(|it| size_of_val(it) + it.len()).sum();
         let of_resource = |it: &Resource| {
             size_of::<Resource>() + it.name.len() + it.change.len() + it.rule.len() + it.error.len()
         };
@@ -164,6 +233,7 @@ impl Record {
             + principal.len()
             + address.len()
             + id.len()
+            + groups
             + self.note.len()
             + resources
     }
@@ -176,6 +246,7 @@ impl Entry {
             time,
             count: None,
             facts: Value::Null,
+            is_excess: false,
         }
     }
 }

@@ -131,6 +131,59 @@ fn flood_of_denials_is_counted_and_displaces_no_change() {
 }
 
 #[test]
+fn flood_of_one_principal_displaces_no_record_of_another_principal_or_class() {
+    let node = start(Arc::new(new_disk()), 1);
+    let of = |user: &str, class, name: &str| Record {
+        client: Client::new(user, "10.0.0.2", "app"),
+        ..record(class, name)
+    };
+    let mut tally = None;
+    for number in 0..30_000 {
+        tally = Some(
+            node.log
+                .count(of("User:tool", Class::Denial, &number.to_string())),
+        );
+        let failed = of("User:ann", Class::Login, &number.to_string());
+        node.log.count(Record {
+            outcome: Outcome::Failed,
+            ..failed
+        });
+        if number % 10_000 == 9_000 {
+            node.log.write().unwrap();
+        }
+    }
+    let others = [
+        ("User:ann", Class::Denial),
+        ("User:ann", Class::Access),
+        ("User:tool", Class::Access),
+    ];
+    for (user, class) in others {
+        node.log.count(of(user, class, "salaries"));
+    }
+    node.log.count(of("User:ann", Class::Login, "salaries"));
+    node.log.write().unwrap();
+    let records = node.copy();
+    assert_eq!(
+        records
+            .iter()
+            .filter(|it| name_in(it) == "salaries")
+            .count(),
+        3
+    );
+    let is_login = |it: &&Value| it["auth_protocol"] == "READ" && it["status"] == "Success";
+    assert_eq!(records.iter().filter(is_login).count(), 1);
+    let counted = records
+        .iter()
+        .find(|it| it["api"]["operation"] == operations::VARIOUS);
+    assert_eq!(counted.unwrap()["actor"]["user"]["name"], "User:tool");
+    node.after_a_minute();
+    assert!(
+        !tally.unwrap().add(),
+        "the next record can have its details again"
+    );
+}
+
+#[test]
 fn written_records_survive_a_power_failure_at_any_point() {
     for (stop, seed) in (0..40).flat_map(|stop| (0..4).map(move |seed| (stop, seed))) {
         let disk = new_disk();

@@ -28,9 +28,10 @@ pub(super) struct Writer {
     sequence: u64,
 }
 
-/// How much of the buffer may be used after a record of this class.
-fn room_for(class: Class, capacity: u64) -> u64 {
-    match class {
+/// How much of the buffer may be used after this record.
+fn room_for(entry: &Entry, capacity: u64) -> u64 {
+    match entry.record.class {
+        _ if entry.is_excess => capacity / 4,
         Class::Login | Class::Denial | Class::Access => capacity / 2,
         Class::Change => capacity - FOR_THE_NODE,
         Class::Node => capacity,
@@ -113,7 +114,7 @@ impl Writer {
             }
             let bytes: usize = records.iter().map(|it| FRAME_HEAD + it.len()).sum();
             let needed = buffer.used() + frames.bytes() + bytes as u64;
-            let fits = needed <= room_for(group[0].record.class, buffer.capacity());
+            let fits = needed <= room_for(&group[0], buffer.capacity());
             had_room.push(fits);
             if !fits {
                 continue;

@@ -179,6 +179,30 @@ pub fn elements_of(text: &str) -> impl Iterator<Item = &str> {
         .filter(|element| !element.is_empty())
 }
 
+/// For a list of `NAME=VALUE` pairs in plain form.
+pub(super) fn check_pairs(plain: &str) -> Result<(), String> {
+    let is_pair = |it: &&str| pair_in(it).is_some();
+    match elements_of(plain).find(|it| !is_pair(it)) {
+        Some(wrong) => Err(format!("`{wrong}` does not have the form NAME=VALUE")),
+        None => Ok(()),
+    }
+}
+
+/// The name and the value in an element of such a list.
+pub fn pair_in(element: &str) -> Option<(&str, &str)> {
+    let (name, value) = element.split_once('=')?;
+    let (name, value) = (name.trim(), value.trim());
+    (!name.is_empty() && !value.is_empty()).then_some((name, value))
+}
+
+/// `pattern` is a whole name, or a prefix that ends in `*`.
+pub(super) fn matches_name(pattern: &str, name: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => pattern == name,
+    }
+}
+
 /// A real number in Java's format (`Double.toString`), because DescribeConfigs returns that.
 fn double_text(number: f64) -> String {
     let size = number.abs();

@@ -232,12 +232,12 @@ fn text_of(key: &Key, value: &Spanned<DeValue<'_>>) -> Result<String, String> {
             .map_err(|_| format!("`{number}` is not {}", wanted(key))),
         DeValue::Float(number) if key.value_type == Type::Double => Ok(number.as_str().to_owned()),
         DeValue::Boolean(yes) if key.value_type == Type::Boolean => Ok(yes.to_string()),
-        DeValue::Array(elements) if key.value_type == Type::List => {
+        DeValue::Array(elements) if let Some((separator, name)) = separator_of(key) => {
             let mut texts = Vec::new();
             for element in elements.iter() {
                 match element.get_ref() {
-                    DeValue::String(text) if text.contains(',') => {
-                        return Err(format!("the element `{text}` contains a comma"));
+                    DeValue::String(text) if text.contains(separator) => {
+                        return Err(format!("the element `{text}` contains a {name}"));
                     }
                     DeValue::String(text) => texts.push(text.as_ref()),
                     unfit => {
@@ -245,9 +245,19 @@ fn text_of(key: &Key, value: &Spanned<DeValue<'_>>) -> Result<String, String> {
                     }
                 }
             }
-            Ok(texts.join(","))
+            Ok(texts.join(separator))
         }
         unfit => other(&with_article(unfit.type_str())),
+    }
+}
+
+/// What separates the elements of a key's value, and its name. `None` if the key has a single value.
+fn separator_of(key: &Key) -> Option<(&'static str, &'static str)> {
+    match key.value_type {
+        Type::List => Some((",", "comma")),
+        // It is a string in Kafka, because the names in certificates have commas.
+        _ if key.name == "super.users" => Some((";", "semicolon")),
+        _ => None,
     }
 }
 

@@ -20,6 +20,7 @@ mod dynamic;
 mod file;
 pub mod group;
 pub mod http_addresses;
+pub mod identity_sources;
 pub mod key;
 pub mod listener_keys;
 pub mod listener_security;

@@ -1,66 +1,93 @@
 //! The configs that single sign-on needs together. Pure.
 
 use super::broker::{BrokerConfig, Conflict};
-use super::def::sasl::{SaslConfig, USER_PREFIX};
+use super::def::sasl::{AUDIENCE, ISSUER, SaslConfig};
+use super::value::Password;
 use crate::urls::is_protected_url;
 
 pub const CLIENT_ID: &str = "console.oidc.client.id";
 pub const CLIENT_SECRET: &str = "console.oidc.client.secret";
+pub const DEVICE_CLIENT_ID: &str = "console.oidc.device.client.id";
+pub const DEVICE_CLIENT_SECRET: &str = "console.oidc.device.client.secret";
 pub const REDIRECT_URL: &str = "console.oidc.redirect.url";
 pub const SCOPES: &str = "console.oidc.scopes";
-pub const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
-pub const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
+
+/// A client that is registered at the provider.
+#[derive(Clone, Copy)]
+pub struct OidcClient<'a> {
+    pub id: &'a str,
+    pub secret: Option<&'a str>,
+    /// The configs of its id and its secret, for errors.
+    pub keys: [&'static str; 2],
+}
+
+impl<'a> OidcClient<'a> {
+    fn of(
+        id: &'a Option<String>,
+        secret: &'a Option<Password>,
+        keys: [&'static str; 2],
+    ) -> Option<Self> {
+        let secret = secret.as_ref().map(Password::reveal);
+        Some(Self {
+            id: id.as_deref().filter(|it| !it.is_empty())?,
+            secret: secret.filter(|it| !it.is_empty()),
+            keys,
+        })
+    }
+}
 
 /// The sign-on of one listener.
 #[derive(Clone, Copy)]
 pub struct SignOnConfig<'a> {
     pub issuer: &'a str,
-    pub client_id: &'a str,
-    pub client_secret: Option<&'a str>,
+    pub console: OidcClient<'a>,
+    /// For `klamm login`. It can be the same as for the console.
+    pub device: OidcClient<'a>,
     pub redirect_url: Option<&'a str>,
     pub scopes: &'a [String],
+    /// As `NAME=VALUE`.
+    pub parameters: &'a [String],
     pub tokens: &'a SaslConfig,
 }
 
 impl BrokerConfig {
     /// `None` if this listener does not offer it.
     pub fn sign_on(&self, listener: &str) -> Option<SignOnConfig<'_>> {
-        let client_id = self.oidc_client_id()?;
+        let (http, console) = (&self.http, self.console_client()?);
         let tokens = self.listener(listener)?.oauth()?;
-        if !tokens
-            .sasl_oauthbearer_expected_audience
-            .iter()
-            .any(|it| it == client_id)
-        {
-            return None;
-        }
-        let secret = self.http.oidc_client_secret.as_ref().map(|it| it.reveal());
-        Some(SignOnConfig {
+        let device = OidcClient::of(
+            &http.oidc_device_client_id,
+            &http.oidc_device_client_secret,
+            [DEVICE_CLIENT_ID, DEVICE_CLIENT_SECRET],
+        );
+        tokens.has_audience(console.id).then(|| SignOnConfig {
             issuer: tokens
                 .sasl_oauthbearer_expected_issuer
                 .as_deref()
                 .unwrap_or(""),
-            client_id,
-            client_secret: secret.filter(|it| !it.is_empty()),
-            redirect_url: self
-                .http
+            console,
+            device: device.unwrap_or(console),
+            redirect_url: http
                 .oidc_redirect_url
                 .as_deref()
                 .filter(|it| !it.is_empty()),
-            scopes: &self.http.oidc_scopes,
+            scopes: &http.oidc_scopes,
+            parameters: &http.oidc_parameters,
             tokens,
         })
     }
 
-    fn oidc_client_id(&self) -> Option<&str> {
-        self.http
-            .oidc_client_id
-            .as_deref()
-            .filter(|it| !it.is_empty())
+    fn console_client(&self) -> Option<OidcClient<'_>> {
+        let http = &self.http;
+        OidcClient::of(
+            &http.oidc_client_id,
+            &http.oidc_client_secret,
+            [CLIENT_ID, CLIENT_SECRET],
+        )
     }
 
     pub(super) fn incomplete_sign_on(&self) -> Option<Conflict> {
-        let client_id = self.oidc_client_id()?;
+        let console = self.console_client()?;
         let conflict = |key: &'static str, needed: &str| {
             Some(Conflict {
                 key: CLIENT_ID,
@@ -81,10 +108,16 @@ impl BrokerConfig {
             return conflict("sasl.enabled.mechanisms", needed);
         }
         let offered = Vec::from_iter(names().filter_map(|name| self.sign_on(name)));
-        if offered.is_empty() {
-            let needed = format!(
-                "{client_id} in {AUDIENCE}, because the provider issues its tokens for this id"
-            );
+        let mut devices = offered
+            .iter()
+            .filter(|it| !it.tokens.has_audience(it.device.id));
+        let unlisted = offered
+            .is_empty()
+            .then_some(console)
+            .or(devices.next().map(|it| it.device));
+        if let Some(OidcClient { id, .. }) = unlisted {
+            let needed =
+                format!("{id} in {AUDIENCE}, because the provider issues its tokens for this id");
             return conflict(AUDIENCE, &needed);
         }
         if !offered.iter().all(|it| is_protected_url(it.issuer)) {
@@ -93,19 +126,12 @@ impl BrokerConfig {
                 &format!("the https:// URL of the provider in {ISSUER}"),
             );
         }
-        if offered.iter().any(|it| it.tokens.lacks_user_prefix()) {
-            let needed = format!(
-                "{USER_PREFIX}, such as sso:, or the provider's user admin would be the cluster's user admin. An empty value confirms that they are the same"
-            );
-            return conflict(USER_PREFIX, &needed);
-        }
         None
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::config::{Inputs, load};
 
     #[test]
@@ -115,6 +141,7 @@ mod tests {
             "sasl.enabled.mechanisms=OAUTHBEARER",
             "sasl.oauthbearer.expected.issuer=https://login.example.org",
             "sasl.oauthbearer.expected.audience=kafka,klamm",
+            "sasl.oauthbearer.user.prefix=sso:",
             "console.oidc.client.id=klamm",
         ];
         let problems = |more: &[&str]| {
@@ -130,11 +157,17 @@ mod tests {
             .err()
             .map(|it| it.to_string())
         };
-        let name = "sasl.oauthbearer.sub.claim.name=email";
         assert_eq!(problems(&[]), None);
-        assert_eq!(problems(&[name, "sasl.oauthbearer.user.prefix="]), None);
+        assert_eq!(problems(&["console.oidc.device.client.id=kafka"]), None);
         for (wrong, named) in [
-            (name, USER_PREFIX),
+            (
+                "console.oidc.device.client.id=cli",
+                "cli in sasl.oauthbearer.expected.audience",
+            ),
+            (
+                "console.oidc.parameters=scope=all",
+                "sets the parameter scope itself",
+            ),
             (
                 "sasl.enabled.mechanisms=PLAIN",
                 "OAUTHBEARER in sasl.enabled.mechanisms",

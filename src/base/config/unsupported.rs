@@ -142,7 +142,7 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("sasl.mechanism.controller.protocol", NO_LOGIN),
     ("sasl.mechanism.inter.broker.protocol", NO_LOGIN),
     ("sasl.oauthbearer.allow.unverified.audience", "klamm always checks the claim aud: set sasl.oauthbearer.expected.audience"),
-    ("sasl.oauthbearer.allow.unverified.issuer", "klamm checks the claim iss if sasl.oauthbearer.expected.issuer is set"),
+    ("sasl.oauthbearer.allow.unverified.issuer", "klamm always checks the claim iss: set sasl.oauthbearer.expected.issuer"),
     ("sasl.oauthbearer.assertion.", NO_TOKENS),
     ("sasl.oauthbearer.client.credentials.", NO_TOKENS),
     ("sasl.oauthbearer.header.urlencode", NO_TOKENS),

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::topics::Topics;
+use crate::audit::Credential;
 use crate::ids::{BrokerId, TimestampMs};
 use crate::words::plural;
 
@@ -115,6 +116,9 @@ pub struct Actor {
     pub principal: String,
     /// The IP address of the client.
     pub address: String,
+    /// Only for the audit log.
+    #[serde(skip)]
+    pub credential: Credential,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

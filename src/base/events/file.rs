@@ -9,7 +9,7 @@ use super::event::Event;
 use crate::disk::{Disk, OpenMode};
 use crate::visible;
 
-pub(super) const NAME: &str = "events.jsonl";
+pub const NAME: &str = "events.jsonl";
 /// Bytes that may be appended before the forgotten events are removed.
 const GROWTH_MAX: u64 = 2 << 20;
 /// Far above the size of a file that klamm has written.

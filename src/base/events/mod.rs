@@ -19,5 +19,6 @@ mod tests;
 mod topics;
 
 pub use event::{Actor, Event, Filter, Kind, Part};
+pub use file::NAME as FILE_NAME;
 pub use journal::Events;
 pub use topics::{NamedTopic, Topics};

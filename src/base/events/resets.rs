@@ -19,6 +19,6 @@ pub(super) fn reset_in(event: &Event) -> Option<Record> {
             .iter()
             .map(|it| Resource::new("topic", &it.name)),
     );
-    let client = Client::new(&by.principal, &by.address, "");
+    let client = Client::new(&by.principal, &by.address, "").with(by.credential.clone());
     Some(Record::new(Class::Change, "ResetOffsets", Outcome::Done, client).on(resources))
 }

@@ -36,6 +36,7 @@ fn busy_groups_and_clients_replace_only_their_own_events() {
         by: Some(Actor {
             principal: name.into(),
             address: "10.0.0.1".into(),
+            credential: Default::default(),
         }),
         ..Event::new(kind, "x".repeat(5000))
     };
@@ -68,6 +69,7 @@ fn client_that_deletes_many_groups_replaces_only_its_own_events() {
     let actor = Actor {
         principal: "User:cleaner".into(),
         address: "10.0.0.1".into(),
+        credential: Default::default(),
     };
     let mut store = Store::default();
     store.put(Arc::new(Event::new(Kind::TopicDeleted, "rare")));

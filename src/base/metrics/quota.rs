@@ -8,7 +8,7 @@ use super::samples::Samples;
 metrics! {
     /// Series with labels exist only for clients that were throttled in the last minute. A quota of a
     /// user has no client id, and a quota of a client id no user. Series without labels are averages
-    /// over these clients.
+    /// over these clients. A secured node has no series with a user, because `/metrics` needs no authentication.
     area "Quotas";
 
     /// Average throttle time in milliseconds of clients above their quota of produced bytes.
@@ -56,7 +56,7 @@ pub struct ThrottledClient {
 
 impl Samples {
     /// Quotas of produced bytes, fetched bytes, request time and controller mutations, in this order.
-    pub fn quotas(&mut self, quotas: [QuotaGauges; 4]) {
+    pub fn quotas(&mut self, quotas: [QuotaGauges; 4], shows_users: bool) {
         let metrics: [(&'static Metric, &'static Metric); 4] = [
             (&PRODUCE_TIME, &PRODUCE_QUEUE),
             (&FETCH_TIME, &FETCH_QUEUE),
@@ -69,7 +69,10 @@ impl Samples {
             let times = clients.iter().map(|client| client.throttle_time_ms);
             let sum = times.fold(0.0, |sum, time| sum + time);
             self.add_real(time, &[], sum / clients.len().max(1) as f64);
-            for client in clients {
+            for client in clients
+                .iter()
+                .filter(|it| shows_users || it.user.is_empty())
+            {
                 let labels = [(&client.user).into(), (&client.client_id).into()];
                 self.add_real(time, &labels, client.throttle_time_ms);
             }
@@ -94,12 +97,15 @@ mod tests {
             clients: vec![client("alice", "", 100.0), client("", "app", 300.0)],
         };
         let mut samples = Samples::new(Mono::ZERO, false);
-        samples.quotas([
-            produce,
-            Default::default(),
-            Default::default(),
-            Default::default(),
-        ]);
+        samples.quotas(
+            [
+                produce,
+                Default::default(),
+                Default::default(),
+                Default::default(),
+            ],
+            true,
+        );
         let text = samples.render(crate::metrics::Format::OpenMetrics);
         for line in [
             "kafka_server_produce_queue_size 1",

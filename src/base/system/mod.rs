@@ -21,6 +21,8 @@ use std::path::Path;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use if_addrs::IfAddr;
+use ipnet::IpNet;
 use memmap2::Mmap;
 use rustix::io::Errno;
 use socket2::Socket;
@@ -186,6 +188,20 @@ pub trait System: Sync {
         let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
         let usable = interfaces.iter().filter(|it| !it.is_link_local());
         usable.map(if_addrs::Interface::ip).collect()
+    }
+
+    /// The networks that the interfaces are attached to.
+    fn subnets(&self) -> Vec<IpNet> {
+        let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+        let subnets = interfaces.iter().filter_map(|it| {
+            let length = match &it.addr {
+                IfAddr::V4(address) => address.prefixlen,
+                IfAddr::V6(address) => address.prefixlen,
+            };
+            // An interface without a netmask has the length 0.
+            IpNet::new(it.ip(), length).ok().filter(|_| length > 0)
+        });
+        subnets.collect()
     }
 
     /// The address of this machine on its main network.

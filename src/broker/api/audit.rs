@@ -1,24 +1,27 @@
 //! What the audit log records of a client. Requests between nodes are left out.
 
-use std::collections::HashMap;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use uuid::Uuid;
 
+use super::changes::results::{self, Row};
 use super::session::Session;
 use klamm_base::ErrorCode;
 use klamm_base::audit::{AuditLog, Class, Client, Outcome, Record, Resource, Unrecorded};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
-use klamm_network::connection::kafka_name;
 use klamm_network::security::Principal;
+use klamm_network::security::sasl::Identity;
 
 /// For a client whose change `audit.required` forbids.
 pub const UNRECORDED: &str = "The audit log cannot record this change, and audit.required is set. `klamm cluster status` names the cause.";
 
 /// The operation for the topics that a request needs, and the broker creates.
 pub(super) const CREATED_AUTOMATICALLY: &str = "CreateTopicsAutomatically";
+
+/// The mechanism in the record of a client that is refused before it has chosen one.
+pub const NO_MECHANISM: &str = "no credentials";
 
 /// A connection counts the access to further topics under a lock.
 const TALLIES_MAX: usize = 64;
@@ -62,18 +65,17 @@ impl Session {
             class,
             operation,
             outcome,
-            self.as_audited(&self.principal().to_string()),
+            self.as_audited(&self.principal().to_string())
+                .with(self.source.lock().as_audited()),
         )
     }
 
-    pub fn audit_login(&self, mechanism: &'static str, user: &Principal) {
+    pub fn audit_login(&self, mechanism: &'static str, identity: &Identity) {
         if let Some(log) = self.audit_log() {
-            log.count(Record::new(
-                Class::Login,
-                mechanism,
-                Outcome::Done,
-                self.as_audited(&user.to_string()),
-            ));
+            let client = self.as_audited(&identity.principal.to_string());
+            let client = client.with(identity.source.as_audited());
+            let record = Record::new(Class::Login, mechanism, Outcome::Done, client);
+            log.count(record.with_groups(identity.groups.names()));
         }
     }
 
@@ -188,13 +190,6 @@ impl Session {
     }
 }
 
-pub(super) fn error_name(code: i16) -> Box<str> {
-    ErrorCode::try_from_code(code)
-        .map(kafka_name)
-        .unwrap_or_default()
-        .into()
-}
-
 impl OpenChange {
     /// Fails only with `audit.required`.
     pub(super) async fn record_request(&self) -> Result<(), Unrecorded> {
@@ -233,31 +228,19 @@ impl OpenChange {
     pub fn fail(&mut self, code: i16) {
         let all = self.resources().into_iter().flatten();
         all.filter(|it| it.error.is_empty())
-            .for_each(|it| it.error = error_name(code));
+            .for_each(|it| results::set(it, code));
     }
 
-    /// Sets the errors of the resources with these names. Of several for one name, the first one counts.
-    pub(super) fn set_errors<'a>(&mut self, codes: impl Iterator<Item = (&'a str, i16)>) {
-        let mut errors = HashMap::new();
-        for (name, code) in codes.filter(|(_, code)| *code != 0) {
-            errors.entry(Resource::new("", name).name).or_insert(code);
-        }
-        for resource in self.resources().into_iter().flatten() {
-            if let Some(code) = errors.get(&resource.name) {
-                resource.error = error_name(*code);
-            }
+    pub(super) fn set_results<'a>(&mut self, rows: impl Iterator<Item = Row<'a>>) {
+        if let Some(resources) = self.resources() {
+            results::set_all(resources, rows.collect());
         }
     }
 
-    /// Records the result. It counts as failed if no resource has changed.
+    /// Records the result.
     pub fn finish(self) {
         if let Some((log, record)) = self.0 {
-            let has_failed = record.resources.iter().all(|it| !it.error.is_empty());
-            let outcome = if has_failed {
-                Outcome::Failed
-            } else {
-                Outcome::Done
-            };
+            let outcome = results::outcome(&record.resources);
             log.record_result(Record { outcome, ..record });
         }
     }

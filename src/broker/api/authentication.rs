@@ -13,9 +13,8 @@ use super::session::Session;
 use crate::doctor::causes::access::failed_login;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metrics::authentication::Outcome;
-use klamm_network::security::Principal;
 use klamm_network::security::sasl::{
-    Authentication, Exchange, Failure, Identity, Mechanism, Step, Surroundings,
+    Authentication, Exchange, Failure, Identity, Mechanism, Standing, Step, Surroundings,
 };
 
 /// The broker's answer to a message of SASL.
@@ -56,6 +55,7 @@ pub async fn advance(
     let named = session
         .audit_log()
         .and_then(|_| Authentication::named_user(&attempt.exchange, message, &at));
+    let is_recorded = matches!(attempt.exchange, Exchange::TokenRejected);
     let step = match attempt.conflict {
         Some(previous) => Err(Failure::Told(format!(
             "SASL mechanism '{}' requested by client is not supported for re-authentication of mechanism '{}'",
@@ -67,25 +67,29 @@ pub async fn advance(
             broker.authentication.step(exchange, message, &at).await
         }
     };
+    let is_again = session.is_authenticated();
     let failure = match step {
         Ok(Step::Continue(exchange, message)) => {
-            attempt.exchange = exchange;
-            session.login.resume(attempt);
-            return Ok(SaslResponse {
-                message,
-                lifetime_ms: 0,
-            });
+            return Ok(resume(session, attempt, exchange, message));
+        }
+        Ok(Step::Rejecting(failure, message)) => {
+            // Now, because many clients close the connection instead of acknowledging this.
+            session.audit_failed_login(
+                mechanism.name(),
+                None,
+                &failure.reason(mechanism, is_again),
+            );
+            return Ok(resume(session, attempt, Exchange::TokenRejected, message));
         }
         Ok(Step::Done(identity, message)) => {
             let limit_ms = at.rules(mechanism).connections_max_reauth_ms;
             let lifetime_ms = lifetime_ms(limit_ms, identity.expires_ms, at.clock.wall_ms());
-            let is_again = session.is_authenticated();
-            match session.authenticate(identity) {
+            match session.authenticate(&identity) {
                 Ok(()) => {
                     let lifetime = lifetime_ms.map(|ms| Duration::from_millis(ms as u64));
                     let expires = lifetime.and_then(|life| Instant::now().checked_add(life));
                     session.login.complete(&attempt, expires);
-                    session.audit_login(mechanism.name(), session.principal());
+                    session.audit_login(mechanism.name(), &identity);
                     count(
                         session,
                         if is_again {
@@ -104,9 +108,30 @@ pub async fn advance(
         }
         Err(failure) => failure,
     };
-    let reason = failure.message(mechanism, session.is_authenticated());
-    refuse(session, mechanism.name(), named.as_ref(), &reason).await;
-    Err(reason)
+    if !is_recorded {
+        session.audit_failed_login(
+            mechanism.name(),
+            named.as_ref(),
+            &failure.reason(mechanism, is_again),
+        );
+    }
+    let message = failure.message(mechanism, is_again);
+    close_after_delay(session, &message).await;
+    Err(message)
+}
+
+fn resume(
+    session: &Session,
+    mut attempt: Attempt,
+    exchange: Exchange,
+    message: Vec<u8>,
+) -> SaslResponse {
+    attempt.exchange = exchange;
+    session.login.resume(attempt);
+    SaslResponse {
+        message,
+        lifetime_ms: 0,
+    }
 }
 
 /// Time until a session expires; `None` if it does not.
@@ -121,14 +146,14 @@ fn lifetime_ms(
     of_token.into_iter().chain(limit).min().map(|ms| ms.max(1))
 }
 
+/// Records a failed login of an unknown user, and [closes the connection](close_after_delay).
+pub async fn refuse(session: &Session, mechanism: &'static str, reason: &str) {
+    session.audit_failed_login(mechanism, None, reason);
+    close_after_delay(session, reason).await;
+}
+
 /// Closes the connection after the response to the current request. Returns when it may be sent.
-pub async fn refuse(
-    session: &Session,
-    mechanism: &'static str,
-    user: Option<&Principal>,
-    reason: &str,
-) {
-    session.audit_failed_login(mechanism, user, reason);
+pub(super) async fn close_after_delay(session: &Session, reason: &str) {
     session.login.refuse();
     let is_again = session.is_authenticated();
     count(
@@ -171,7 +196,7 @@ impl Session {
     }
 
     /// Stores who the client is. A later authentication must lead to the same principal.
-    fn authenticate(&self, identity: Identity) -> Result<(), Failure> {
+    fn authenticate(&self, identity: &Identity) -> Result<(), Failure> {
         if self.is_authenticated() && *self.principal() != identity.principal {
             return Err(Failure::Told(format!(
                 "Cannot change principals during re-authentication from User.{}: User.{}",
@@ -179,11 +204,12 @@ impl Session {
                 identity.principal.name()
             )));
         }
-        if identity.by_delegation_token {
-            self.set_by_delegation_token();
+        self.set_login(identity.groups.clone(), identity.source.clone());
+        self.authenticated_as(identity.principal.clone());
+        // The user may have been deleted, or got a new password, since the first message.
+        if self.standing() != Standing::Valid {
+            return Err(Failure::Credentials);
         }
-        self.set_groups(identity.groups);
-        self.authenticated_as(identity.principal);
         Ok(())
     }
 }

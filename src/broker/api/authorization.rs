@@ -11,11 +11,12 @@ use arc_swap::Guard;
 
 use super::session::{Context, Session};
 use super::table;
-use crate::doctor::causes::access::denied;
+use crate::doctor::causes::access::{UNKNOWN_GROUPS, denied};
 use klamm_base::ErrorCode;
 use klamm_base::audit::topic::AUDIT;
 use klamm_base::metadata::access::AclOperation::{self, *};
 use klamm_base::metadata::access::AclResourceType::{self, *};
+use klamm_base::metadata::access::principals::GROUP;
 use klamm_base::{metadata, own_topics};
 use klamm_network::security::authorizer::{Authorizer, Requester, Rule, Verdict};
 
@@ -108,6 +109,12 @@ impl Session {
         name: &str,
     ) -> Option<String> {
         match self.verdict(&*self.authorizer()?, operation, kind, name) {
+            Verdict {
+                allowed: false,
+                by: Rule::Acl(acl),
+            } if self.groups().is_unknown() && acl.principal.starts_with(GROUP) => {
+                Some(format!("{acl}. {}", UNKNOWN_GROUPS.trim_end_matches('.')))
+            }
             Verdict {
                 allowed: false,
                 by: Rule::Acl(acl),

@@ -46,6 +46,10 @@ impl Connections {
         }
     }
 
+    pub(super) fn sessions(&self) -> Vec<Arc<Session>> {
+        self.state.lock().open.values().cloned().collect()
+    }
+
     pub fn describe(&self, broker: BrokerId) -> OpenConnections {
         let (total, shown) = {
             let open = &self.state.lock().open;

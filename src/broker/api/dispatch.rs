@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut, Bytes};
 use tokio::time::timeout;
 
+use super::audit::NO_MECHANISM;
 use super::authentication::{advance, count};
 use super::login::{Admission, Closing};
 use super::reply::Reply;
@@ -250,7 +251,9 @@ fn admit(session: &Arc<Session>, frame: &Bytes) -> Result<Option<Dispatched>, St
             version: 0,
             handled: raw_message(session.clone(), frame.clone()),
         })),
+        Err(Closing::Public) => Err(session.refuse_public_address().unwrap_or_default().into()),
         Err(Closing::Because(reason)) => {
+            session.audit_failed_login(NO_MECHANISM, None, reason);
             session.report_closing(OtherProtocol, reason);
             Err(reason.into())
         }

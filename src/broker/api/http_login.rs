@@ -1,6 +1,6 @@
 //! Logins of HTTP clients, with the accounts, delays and metrics of SASL.
 
-use super::authentication::{count, mechanisms, refuse, surroundings};
+use super::authentication::{close_after_delay, count, mechanisms, refuse, surroundings};
 use super::session::Session;
 use klamm_base::metrics::authentication::Outcome;
 use klamm_network::security::sasl::sign_on::messages::{self, Refusal, Step};
@@ -23,6 +23,18 @@ impl Session {
         names.filter_map(|it| Mechanism::from_name(it)).collect()
     }
 
+    /// The user and the password in `USER:PASSWORD`. Both may contain colons, so the longest name of a user counts.
+    pub fn split_basic<'a>(&self, pair: &'a str) -> Option<(&'a str, &'a str)> {
+        const COLONS_MAX: usize = 8;
+        let split_at = |(colon, _): (usize, &str)| (&pair[..colon], &pair[colon + 1..]);
+        let mut splits = pair.match_indices(':').take(COLONS_MAX).map(split_at);
+        let first = splits.next()?;
+        let exists = |(user, _): &(&str, &str)| {
+            Authentication::existing_user(user, &surroundings(self)).is_some()
+        };
+        Some(splits.filter(exists).last().unwrap_or(first))
+    }
+
     /// Runs a step of a single sign-on. A refusal counts as a failed login, and is delayed.
     pub async fn sign_on(&self, step: &Step) -> Result<messages::Outcome, Refusal> {
         let (broker, at) = (&self.broker, surroundings(self));
@@ -30,13 +42,7 @@ impl Session {
         if let Err(Refusal::Rejected(reason) | Refusal::Unavailable(reason))
         | Ok(messages::Outcome::Deferred { reason, .. }) = &outcome
         {
-            refuse(
-                self,
-                "OpenID Connect",
-                None,
-                &format!("single sign-on: {reason}"),
-            )
-            .await;
+            refuse(self, "OpenID Connect", &format!("single sign-on: {reason}")).await;
         }
         outcome
     }
@@ -62,13 +68,18 @@ impl Session {
         match verified {
             Ok(identity) => {
                 count(self, Outcome::Successful);
-                self.audit_login(scheme, &identity.principal);
+                self.audit_login(scheme, &identity);
                 Ok(identity)
             }
             Err(failure) => {
-                let reason = failure.message(Mechanism::Plain, false);
-                refuse(self, scheme, named.as_ref(), &reason).await;
-                Err(reason)
+                self.audit_failed_login(
+                    scheme,
+                    named.as_ref(),
+                    &failure.reason(Mechanism::Plain, false),
+                );
+                let message = failure.message(Mechanism::Plain, false);
+                close_after_delay(self, &message).await;
+                Err(message)
             }
         }
     }

@@ -30,6 +30,8 @@ enum Phase {
     Limited,
     /// Only authenticate itself.
     Required,
+    /// Only prove that it is a node. It comes from a public address, and its listener has no SASL.
+    Public,
     /// Nothing. The connection is closed after the last response.
     Refused,
 }
@@ -81,6 +83,8 @@ pub enum Admission {
 pub enum Closing {
     /// The client did not authenticate itself again in time.
     Expired,
+    /// The client has a public address, and cannot authenticate itself.
+    Public,
     Because(&'static str),
 }
 
@@ -111,7 +115,12 @@ impl Login {
 
     /// Whether the client must still authenticate itself.
     pub fn is_required(&self) -> bool {
-        self.is(Phase::Required)
+        self.is(Phase::Required) || self.is(Phase::Public)
+    }
+
+    /// From now on, only a node may continue.
+    pub fn admit_only_nodes(&self) {
+        self.set(Phase::Public);
     }
 
     pub fn is_refused(&self) -> bool {
@@ -155,6 +164,9 @@ impl Login {
         }
         let is_expired = |done: &Done| done.expires.is_some_and(|end| now > end);
         match (&state.done, key) {
+            _ if self.is(Phase::Public) && key != Some(API_VERSIONS) && !is_handshake => {
+                Err(Closing::Public)
+            }
             (_, Some(SASL_HANDSHAKE)) => Ok(Admission::Request),
             (Some(done), _) if is_expired(done) => Err(Closing::Expired),
             (Some(_), _) | (None, Some(API_VERSIONS | SASL_AUTHENTICATE)) => Ok(Admission::Request),
@@ -293,6 +305,17 @@ mod tests {
         assert!(admit(&login, METADATA, after(12)).is_ok());
         login.begin(Mechanism::OauthBearer, false, after(15));
         assert_eq!(login.take().unwrap().conflict, Some(PLAIN));
+    }
+
+    #[test]
+    fn only_a_node_continues_from_a_public_address() {
+        let (login, now) = (Login::new(false), Instant::now());
+        login.admit_only_nodes();
+        for key in [METADATA, SASL_HANDSHAKE, SASL_AUTHENTICATE] {
+            assert_eq!(admit(&login, key, now), Err(Closing::Public));
+        }
+        assert!(admit(&login, API_VERSIONS, now).is_ok());
+        assert!(login.admit(Some(METADATA), true, now).is_ok(), "of a node");
     }
 
     #[test]

@@ -30,6 +30,7 @@ mod partition_view;
 pub mod peer;
 mod rejected_batches;
 pub mod reply;
+mod revocation;
 pub mod session;
 pub mod share;
 pub mod table;

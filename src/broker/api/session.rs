@@ -11,11 +11,14 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
+use super::audit::NO_MECHANISM;
 use super::isolated::SentAway;
 use super::login::Login;
 use super::rejected_batches::RejectedBatches;
+use super::revocation::Revocation;
 use crate::Broker;
 use crate::cluster_view::endpoints::reached_at;
+use crate::doctor::causes::access::Closing;
 use crate::doctor::fetches::Fetches;
 use crate::links::Forward;
 use klamm_base::audit::Tally;
@@ -24,6 +27,7 @@ use klamm_base::events::Actor;
 use klamm_base::ids::BrokerId;
 use klamm_controller::ControllerHandle;
 use klamm_network::peer::secret::Greeting;
+use klamm_network::security::sasl::Source;
 use klamm_network::security::{Groups, Principal};
 use klamm_protocol::header::RequestHeader;
 use klamm_protocol::peer::Purpose;
@@ -59,8 +63,11 @@ pub struct Session {
     tls_config: OnceLock<Arc<TlsConfig>>,
     /// Whether that is still to be compared with the one of the cluster.
     is_tls_unchecked: AtomicBool,
-    /// Set if the client has authenticated itself with a delegation token.
-    by_delegation_token: OnceLock<()>,
+    /// Each login replaces it.
+    pub(super) source: Mutex<Source>,
+    pub(super) revocation: Revocation,
+    /// Why only a node may use this connection, if it comes from a public address.
+    public_address: OnceLock<Box<str>>,
     /// Set with the first request of a share consumer.
     share_connection: OnceLock<Uuid>,
     /// Set when a batch is rejected for the first time.
@@ -97,6 +104,8 @@ pub struct Origin {
     /// `None` if the client is anonymous.
     pub principal: Option<Principal>,
     pub groups: Arc<Groups>,
+    /// The claim `sub` of its token.
+    pub subject: Option<Arc<str>>,
 }
 
 /// By topic: the tally of writes, and that of reads.
@@ -180,7 +189,7 @@ impl Session {
         let config = broker.config().clone();
         let security = config.listener(&listener);
         let sasl = security.filter(|one| one.protocol.has_sasl());
-        let limit = sasl.map_or(0, |one| one.sasl.sasl_server_max_receive_size);
+        let limit = security.map_or(0, |one| one.sasl.sasl_server_max_receive_size);
         Arc::new(Self {
             login: Login::new(sasl.is_some()),
             login_frame_limit: usize::try_from(limit).unwrap_or(0),
@@ -200,7 +209,9 @@ impl Session {
             tls_binding: OnceLock::new(),
             tls_config: OnceLock::new(),
             is_tls_unchecked: AtomicBool::new(false),
-            by_delegation_token: OnceLock::new(),
+            source: Mutex::default(),
+            revocation: Revocation::default(),
+            public_address: OnceLock::new(),
             share_connection: OnceLock::new(),
             rejected_batches: OnceLock::new(),
             sent_away: SentAway::default(),
@@ -222,7 +233,8 @@ impl Session {
         if let Some(principal) = &origin.principal {
             session.authenticated_as(principal.clone());
         }
-        session.set_groups(origin.groups.clone());
+        let source = origin.subject.clone().map(Source::Token);
+        session.set_login(origin.groups.clone(), source.unwrap_or_default());
         session.login.free();
         let _ = session.vouched.set(());
         session
@@ -236,6 +248,7 @@ impl Session {
             local: self.local,
             principal: self.principal.get().cloned(),
             groups: self.groups.load_full(),
+            subject: self.source.lock().subject(),
         }
     }
 
@@ -266,7 +279,8 @@ impl Session {
         self.groups.load()
     }
 
-    pub(super) fn set_groups(&self, groups: Arc<Groups>) {
+    pub(super) fn set_login(&self, groups: Arc<Groups>, source: Source) {
+        *self.source.lock() = source;
         self.groups.store(groups);
         // Another rule may allow the access now.
         self.tallies.lock().clear();
@@ -286,6 +300,7 @@ impl Session {
         Actor {
             principal,
             address: self.peer.ip().to_canonical().to_string(),
+            credential: self.source.lock().as_audited(),
         }
     }
 
@@ -329,14 +344,37 @@ impl Session {
         self.tls_binding.get().copied()
     }
 
-    pub(super) fn set_by_delegation_token(&self) {
-        let _ = self.by_delegation_token.set(());
-    }
-
     /// Whether the client may create, renew and see delegation tokens. It must have authenticated
     /// itself, and not with such a token.
     pub fn may_use_delegation_tokens(&self) -> bool {
-        self.is_authenticated() && self.by_delegation_token.get().is_none()
+        self.is_authenticated() && !matches!(*self.source.lock(), Source::Delegation(_))
+    }
+
+    /// Shuts out an anonymous client with a public address. Call it after the TLS handshake, and before any request.
+    pub fn check_address(&self) {
+        if self.is_authenticated() || self.must_log_in() {
+            return;
+        }
+        if let Err(why) = self
+            .broker
+            .nearby
+            .check(self.peer.ip(), self.broker.clock.mono())
+        {
+            let _ = self.public_address.set(why.into());
+            self.login.admit_only_nodes();
+        }
+    }
+
+    /// Why [`check_address`](Self::check_address) has shut the client out. It records the refusal.
+    pub fn refuse_public_address(&self) -> Option<&str> {
+        let why = self.public_address.get()?;
+        self.audit_failed_login(NO_MECHANISM, None, why);
+        // Without the address, so that a scanner does not fill the doctor's list.
+        self.report_closing(
+            Closing::PublicAddress,
+            "it has a public address, and this listener has no authentication",
+        );
+        Some(why)
     }
 
     /// Whether the client must still log in with SASL.

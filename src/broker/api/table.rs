@@ -18,7 +18,7 @@ pub(super) mod requests {
     pub use klamm_protocol::backup::{BackupStepRequest, ListBackupsRequest, RunBackupRequest};
     pub use klamm_protocol::balance::BalanceRequest;
     pub use klamm_protocol::bucket::{DescribeBucketRequest, TakeBucketRequest};
-    pub use klamm_protocol::connections::DescribeConnectionsRequest;
+    pub use klamm_protocol::connections::{CloseConnectionsRequest, DescribeConnectionsRequest};
     pub use klamm_protocol::doctor::{DescribeProblemsRequest, FindUnreadRequest};
     pub use klamm_protocol::events::{CopyEventsRequest, DescribeEventsRequest};
     pub use klamm_protocol::fast_path::produce::ProduceRequest;
@@ -211,6 +211,7 @@ macro_rules! each_api {
         CallWorkers(CallWorkersRequest) 0..=0 Internal => peer::workers::call [access: Nodes];
         DescribeSession(DescribeSessionRequest) 0..=0 Reading => access::describe_session [access: Commands];
         DescribeConnections(DescribeConnectionsRequest) 0..=0 Reading => cluster::describe_connections [access: Commands] [needs Describe];
+        CloseConnections(CloseConnectionsRequest) 0..=0 Change => access::close_connections [access: Commands] [needs Alter];
     } };
 }
 pub(super) use each_api;

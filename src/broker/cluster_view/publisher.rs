@@ -217,6 +217,9 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     // Before a member can commit its old position to the new topic.
     announce_restores(broker, old, new);
     broker.metadata.show(new.clone());
+    if configured || delta.access && !new.access().has_credentials_of(old.access()) {
+        broker.close_revoked_connections();
+    }
     let is_promoted = |it: &ConfigResource| {
         old.active_mirror(&it.name).is_some() && new.active_mirror(&it.name).is_none()
     };

@@ -18,7 +18,9 @@ pub const OWNER_KEY: &str = "errors.deadletterqueue.owner";
 pub const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 
 /// Are percent-encoded in the names of groups.
-const SEPARATORS: &AsciiSet = &CONTROLS.add(b' ').add(b',').add(b'%');
+const SEPARATORS: &AsciiSet = &CONTROLS.add(b' ').add(b',').add(b'%').add(b'*');
+/// Stands for unknown groups.
+const UNKNOWN: &str = "*";
 
 /// The value of [`OWNER_KEY`]: `User:alice from 10.0.0.7`, and with groups `… in ops,payments`. ACLs can
 /// depend on the address.
@@ -37,7 +39,7 @@ impl Owner {
         let decoded = names.map(|name| percent_decode_str(name).decode_utf8().ok());
         Some(Self {
             principal: Principal::user(principal.strip_prefix("User:")?),
-            groups: Groups::named(&decoded.collect::<Option<Vec<_>>>()?),
+            groups: Groups::of(&decoded.collect::<Option<Vec<_>>>()?, groups == UNKNOWN),
             host: host.parse().ok()?,
         })
     }
@@ -62,6 +64,9 @@ impl Owner {
 impl fmt::Display for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} from {}", self.principal, self.host.to_canonical())?;
+        if self.groups.is_unknown() {
+            return write!(f, " in {UNKNOWN}");
+        }
         for (index, name) in self.groups.names().enumerate() {
             let separator = if index == 0 { " in " } else { "," };
             write!(f, "{separator}{}", utf8_percent_encode(name, SEPARATORS))?;
@@ -139,5 +144,12 @@ mod tests {
         };
         assert_eq!(Owner::parse(&owner.to_string()), Some(owner));
         assert_eq!(Owner::parse("User:admin"), None);
+        for groups in [Groups::unknown(), Groups::named(&["*"])] {
+            let owner = Owner {
+                groups,
+                ..Owner::parse("User:a from ::1").unwrap()
+            };
+            assert_eq!(Owner::parse(&owner.to_string()), Some(owner));
+        }
     }
 }

@@ -15,7 +15,7 @@ use klamm_client::bucket::Contents;
 use klamm_client::status::tolerance::some_of;
 use klamm_client::times::shown;
 use klamm_client::words::{list, plural, quoted, size};
-use klamm_tier::restore::{Plan, PlannedPartition, Restored};
+use klamm_tier::restore::{Plan, PlannedPartition, Restored, RevokedAccess};
 
 #[derive(Serialize)]
 pub struct Report {
@@ -48,7 +48,9 @@ pub struct Report {
     pub acls: usize,
     /// They are paused, and have no login.
     pub links: Vec<String>,
-    /// They were deleted later, and return with their passwords.
+    /// The later revocations that the restore keeps, in words.
+    pub kept_revocations: Vec<String>,
+    /// With --at: they were deleted later, and return with their passwords.
     pub deleted_users: Vec<String>,
     /// Users whose passwords were changed later.
     pub old_passwords: Vec<String>,
@@ -108,7 +110,10 @@ pub struct PartitionReport {
 impl Report {
     pub fn of(plan: &Plan, contents: &Contents, url: &BucketUrl) -> Self {
         let (basis, image) = (&plan.basis, &plan.basis.snapshot.image);
-        let access = plan.returning_access();
+        let (access, revoked) = match plan.options.takes_old_access {
+            true => (plan.revoked_access(), RevokedAccess::default()),
+            false => (RevokedAccess::default(), plan.revoked_access()),
+        };
         let restored: BTreeSet<&str> = plan.partitions.iter().map(|it| &*it.name.topic).collect();
         let deleted = contents
             .deleted_topics
@@ -123,11 +128,7 @@ impl Report {
                 object: object.clone(),
             })
         });
-        let mut users: Vec<_> = image
-            .access()
-            .credentials()
-            .map(|(user, ..)| user)
-            .collect();
+        let mut users = Vec::from_iter(plan.access().credentials().map(|(user, ..)| user));
         users.dedup();
         let published = image.defaults().values().flat_map(|node| &node.values);
         let settings = published.filter(|(key, _)| **key != protection::FILE_NAME);
@@ -166,13 +167,14 @@ impl Report {
             is_secured: plan.protection().is_secured(),
             has_audit_log: plan.protection().has_audit_log(),
             users: users.len(),
-            acls: image.access().acls().count(),
+            acls: plan.access().acls().count(),
             links: image
                 .links()
                 .all()
                 .keys()
                 .map(|name| name.to_string())
                 .collect(),
+            kept_revocations: in_words(&revoked),
             deleted_users: texts(&access.deleted_users),
             old_passwords: texts(&access.old_passwords),
             removed_acls: texts(&access.removed_grants),
@@ -249,7 +251,7 @@ impl Report {
             text += "Records that stay in the bucket are not checked for damage. `klamm backup verify` does that.\n";
         }
         text += &self.left_out();
-        text += &self.returning_access();
+        text += &self.later_access();
         if let Some(time) = self.former_time {
             text += &format!(
                 "An earlier cluster in this bucket had further topics: {}. To restore that one, add --at {}.\n",
@@ -270,7 +272,7 @@ impl Report {
         } else {
             self.verdict()
         };
-        self.damaged_metadata() + &verdict + &self.lost_objects() + &self.returning_access()
+        self.damaged_metadata() + &verdict + &self.lost_objects() + &self.later_access()
     }
 
     fn damaged_metadata(&self) -> String {
@@ -358,8 +360,9 @@ impl Report {
         text
     }
 
-    fn returning_access(&self) -> String {
+    fn later_access(&self) -> String {
         let kinds = [
+            ("These later changes apply, too", &self.kept_revocations),
             (
                 "These users were deleted later, and can log in again",
                 &self.deleted_users,
@@ -450,6 +453,19 @@ impl Report {
         }
         text
     }
+}
+
+fn in_words(revoked: &RevokedAccess) -> Vec<String> {
+    let kinds = [
+        ("deleted user", texts(&revoked.deleted_users)),
+        ("new password of", texts(&revoked.old_passwords)),
+        ("removed ACL:", texts(&revoked.removed_grants)),
+        ("added ACL:", texts(&revoked.added_denials)),
+    ];
+    let each = kinds
+        .iter()
+        .flat_map(|(what, all)| all.iter().map(move |one| format!("{what} {one}")));
+    each.collect()
 }
 
 fn texts<T: ToString>(all: &[T]) -> Vec<String> {

@@ -133,9 +133,7 @@ impl Restore {
         if !format.is_json() {
             print(&report.findings())?;
         }
-        if report.is_secured {
-            private::keep_from_others(&[]);
-        }
+        private::keep_from_others(&[]);
         report.add(write(objects, plan, target(dir, &config)).await?);
         format.print(&report, || report.next_steps(dir, self.config.as_deref()))
     }

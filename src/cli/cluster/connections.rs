@@ -13,18 +13,16 @@ use crate::connect::seconds;
 use crate::error::{CliError, Result};
 use crate::outcome::{ask_reachable, report_stopped};
 use crate::output::{Format, Table, note, or_dash};
-use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
 use klamm_base::open_connections::{OpenConnection, OpenConnections};
 use klamm_base::tasks::try_join_all;
+use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
-use klamm_client::configs::ConfigResource;
 use klamm_client::words::size;
 use klamm_network::connection::{Address, ClientError};
 use klamm_network::http::{self, HttpError};
 
-const KEY: &str = "http.listener";
 /// Timeout of one response.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of a response.
@@ -32,7 +30,7 @@ const ANSWER_MAX: usize = 64 << 20;
 
 #[derive(Args)]
 #[command(
-    after_help = "Works only with klamm, and needs DESCRIBE on the cluster. Without that right, and for releases before 0.6, it reads the HTTP listener of each broker.
+    after_help = "Works only with klamm, and needs DESCRIBE on the cluster. With --http, it reads the HTTP listener of an unsecured broker instead.
 
 Examples:
   klamm cluster connections
@@ -110,68 +108,35 @@ impl Connections {
             let Some(broker) = brokers.get(&id) else {
                 return Err(ClientError::UnknownBroker(id).into());
             };
-            match client.connections(id).await {
-                Ok(Some(open)) => return Ok(open),
-                Err(error) if error.code() != Some(ErrorCode::ClusterAuthorizationFailed) => {
-                    return Err(error.into());
-                }
-                Ok(None) | Err(_) => {}
-            }
-            let configs = client
-                .describe_configs(&ConfigResource::Broker(id), false)
-                .await?;
-            let configured = configs.into_iter().find(|entry| entry.name == KEY);
-            let configured = configured.map(|entry| entry.value);
-            ask(&listener(id, &broker.address, configured)?).await
+            client.connections(id).await?.ok_or_else(|| {
+                CliError::failed_with_tip(
+                    format!(
+                        "broker {id} at {} is not klamm; only klamm brokers list their connections",
+                        broker.address
+                    ),
+                    "on the broker's machine, `ss -tnp` shows the addresses of its clients",
+                )
+            })
         });
         try_join_all(lists).await
     }
-}
-
-/// The HTTP address of the broker that clients reach at `broker`. `configured` is its
-/// `http.listener`; other brokers than klamm do not have this key.
-fn listener(id: BrokerId, broker: &Address, configured: Option<Option<String>>) -> Result<Address> {
-    let failed = |problem: &str, tip: &str| {
-        let message = format!("broker {id} at {broker} {problem}");
-        Err(CliError::failed_with_tip(message, tip))
-    };
-    let Some(configured) = configured else {
-        return failed(
-            "is not klamm; only klamm brokers list their connections",
-            "on the broker's machine, `ss -tnp` shows the addresses of its clients",
-        );
-    };
-    let Some(configured) = configured.filter(|value| !value.is_empty()) else {
-        return failed(
-            "has no HTTP listener, which would list its connections",
-            "set http.listener, for example to 127.0.0.1:8080, and restart the broker",
-        );
-    };
-    let (host, port) = configured.rsplit_once(':').unwrap_or((&configured, ""));
-    let Some(port) = port.parse().ok().filter(|port| *port != 0) else {
-        return failed(
-            &format!("has an HTTP listener on an unknown port ({KEY} is {configured})"),
-            "pass its address with --http; the broker prints it when it starts",
-        );
-    };
-    let host = match host.trim_matches(['[', ']']) {
-        "" | "0.0.0.0" | "::" => broker.host.as_str(),
-        host => host,
-    };
-    Ok(Address::new(host, port))
 }
 
 async fn ask(listener: &Address) -> Result<OpenConnections> {
     let failed = |error: HttpError| {
         CliError::failed_with_tip(
             format!("cannot read the connections from http://{listener}/connections: {error}"),
-            "if the listener has a different address from this machine, pass it with --http",
+            "--http needs the address in the broker's http.listener",
         )
     };
     let address = listener.to_string();
     let answer = timeout(TIMEOUT, http::get(&address, "/connections", ANSWER_MAX)).await;
     let answer = answer.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()));
     let (status, body) = answer.map_err(failed)?;
+    if status == 403 {
+        let why = String::from_utf8_lossy(&body);
+        return Err(CliError::failed(escaped(why.trim()).into_owned()));
+    }
     let body = serde_json::from_slice(&body).ok().filter(|_| status == 200);
     body.ok_or_else(|| {
         CliError::failed(format!(
@@ -257,38 +222,5 @@ fn age(seconds: u64) -> String {
         60..3600 => format!("{}m", seconds / 60),
         3600..86_400 => format!("{}h", seconds / 3600),
         _ => format!("{}d", seconds / 86_400),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn http_listener_comes_from_the_broker_configuration() {
-        let found = |configured: Option<Option<&str>>| {
-            let configured = configured.map(|value| value.map(str::to_owned));
-            match listener(1, &Address::new("b1", 9092), configured) {
-                Ok(address) => address.to_string(),
-                Err(error) => error.to_string(),
-            }
-        };
-        for (configured, expected) in [
-            (Some(Some("127.0.0.1:8080")), "127.0.0.1:8080"),
-            (Some(Some("[::1]:8080")), "[::1]:8080"),
-            (Some(Some(":8080")), "b1:8080"),
-            (Some(Some("0.0.0.0:8080")), "b1:8080"),
-            (Some(Some("[::]:8080")), "b1:8080"),
-        ] {
-            assert_eq!(found(configured), expected);
-        }
-        for (configured, expected) in [
-            (None, "broker 1 at b1:9092 is not klamm"),
-            (Some(None), "broker 1 at b1:9092 has no HTTP listener"),
-            (Some(Some("127.0.0.1:0")), "unknown port"),
-        ] {
-            let told = found(configured);
-            assert!(told.contains(expected), "{told}");
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! `klamm login`: the device flow of OAuth (RFC 8628), through a node.
+//! `klamm login`: the device flow of OAuth (RFC 8628), through a node. And `klamm logout`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -24,7 +24,7 @@ const SLOWER: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(
-    after_help = "Shows an address and a code, and waits until you have entered the code there, on any device. The first login creates the profile from the options. Commands with this profile then renew the login by themselves. To log out, delete the file NAME.tokens beside the profile.
+    after_help = "Shows an address and a code, and waits until you have entered the code there, on any device. The first login creates the profile from the options. Commands with this profile then renew the login by themselves. 'klamm logout' ends the login.
 
 Examples:
   klamm login --profile work --bootstrap-server klamm.example.org:9092 --tls
@@ -49,6 +49,52 @@ pub struct LoginArgs {
     /// Use TLS, and trust the certificate authorities in this file only (PEM)
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     ca: Option<PathBuf>,
+}
+
+#[derive(Args)]
+#[command(
+    after_help = "Revokes the login at the identity provider, and deletes its tokens. The profile stays.
+
+Examples:
+  klamm logout --profile work"
+)]
+pub struct LogoutArgs {
+    /// Profile to log out: ~/.config/klamm/NAME.toml, or the path of a file
+    #[arg(
+        long,
+        value_name = "NAME",
+        env = "KLAMM_PROFILE",
+        hide_env_values = true
+    )]
+    profile: String,
+}
+
+pub fn log_out(LogoutArgs { profile: name }: LogoutArgs) -> Result {
+    let chosen = profile::read(&name)?;
+    if !chosen.sign_on {
+        return Err(CliError::Usage(format!(
+            "the profile {name} does not use single sign-on, so it has no login to end"
+        )));
+    }
+    let saved = profile::saved_login(&name, &chosen.login()?)?;
+    if !saved.path.exists() {
+        return print("This profile is not logged in.\n");
+    }
+    let path = saved.path.display();
+    runtime::run(async {
+        let is_revoked = saved.log_out().await.map_err(|why| {
+            CliError::failed_with_tip(
+                format!("cannot log out: {why}"),
+                format!("try again later; or delete {path}, and end the session at the provider"),
+            )
+        })?;
+        if !is_revoked {
+            note(
+                "warning: the provider cannot revoke tokens, so a copy of them works until its session there ends",
+            );
+        }
+        print("Logged out.\n")
+    })
 }
 
 pub fn run(args: LoginArgs) -> Result {

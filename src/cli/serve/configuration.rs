@@ -4,21 +4,24 @@
 use std::path::Path;
 
 use super::join::Join;
-use super::mounts::Container;
+use super::mounts::{Container, Unused};
 use super::secure::{self, Options, Security};
 use super::{ServeArgs, copy, temporary};
+use crate::error::CliError;
 use crate::startup::given::Given;
 use crate::startup::kafka_variables::KafkaVariables;
-use crate::{config_import, files, startup};
+use crate::{config_import, files, runtime, startup};
 use klamm_base::concerns::Concern;
 use klamm_base::config::protection::Protection;
 use klamm_base::config::{BrokerConfig, Inputs, Settings, load};
+use klamm_base::disk::RealDisk;
 use klamm_base::image;
 use klamm_base::system::system;
 use klamm_base::words::quoted;
 use klamm_broker::cluster_view::first_topics::FirstTopic;
 use klamm_network::peer::secret::Secrets;
 use klamm_network::security::tls::ServerTls;
+use klamm_node::other_cluster::check_directory;
 use klamm_storage::checkpoint::meta_properties;
 
 const LISTENERS: &str = "listeners";
@@ -182,7 +185,8 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
     })
 }
 
-/// A new node refuses mounts that only Kafka would use. One that has data, or keeps none, reports them.
+/// Every node refuses a config file that only Kafka would read, and a new node also such a volume. A node that has
+/// data, or keeps none, reports the volume.
 fn check_mounts(
     environment: &[(String, String)],
     data_dirs: &[String],
@@ -197,13 +201,10 @@ fn check_mounts(
     let has_data = Path::new(&data_dirs[0])
         .join(meta_properties::FILE_NAME)
         .exists();
-    let concerns = Vec::from_iter(
-        container
-            .unused_mounts()
-            .iter()
-            .map(|it| it.concern(has_data)),
-    );
-    if has_data || is_temporary || concerns.is_empty() {
+    let unused = container.unused_mounts();
+    let has_configs = unused.iter().any(|it| matches!(it, Unused::Configs(_)));
+    let concerns = Vec::from_iter(unused.iter().map(|it| it.concern(has_data)));
+    if concerns.is_empty() || (has_data || is_temporary) && !has_configs {
         return Ok(concerns);
     }
     let errors = concerns
@@ -256,6 +257,17 @@ pub(super) fn unusable_certificate(
         ))
     });
     problems.next()
+}
+
+/// Why the node would not start with its `--join`. It asks the nodes at these addresses.
+pub(super) fn other_cluster(configuration: &Configuration) -> Option<String> {
+    let config = BrokerConfig::of(&configuration.settings);
+    let checked = runtime::run(async {
+        check_directory(&RealDisk, &config)
+            .await
+            .map_err(CliError::failed)
+    });
+    checked.err().map(|error| format!("error: {error}"))
 }
 
 /// The name of a listener without TLS or SASL.

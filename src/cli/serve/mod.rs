@@ -87,7 +87,7 @@ pub struct ServeArgs {
         conflicts_with = "from_bucket"
     )]
     topic: Vec<FirstTopic>,
-    /// Join the cluster of another node, if the data directory is empty. Sets
+    /// Join the cluster of another node. A data directory with data must belong to that cluster. Sets
     /// `controller.quorum.bootstrap.servers`. Other users of the machine can see a secret here;
     /// prefer --secret-file or the variable KLAMM_CLUSTER_SECRET
     #[arg(long, value_name = "HOST:PORT[/SECRET]", value_parser = JoinParser)]
@@ -186,7 +186,8 @@ pub fn run(mut args: ServeArgs) -> ExitCode {
         say(&render::effective_toml(&configuration.settings));
         let more_open = last_start::check(&RealDisk, configuration.settings.clone()).err();
         let more_open = more_open.map(|error| format!("error: {error}"));
-        return match more_open.or_else(|| configuration::unusable_certificate(&configuration)) {
+        let problem = more_open.or_else(|| configuration::unusable_certificate(&configuration));
+        return match problem.or_else(|| configuration::other_cluster(&configuration)) {
             Some(problem) => wrong(problem),
             None => ExitCode::SUCCESS,
         };
@@ -292,9 +293,7 @@ async fn serve(
         Ok(secured) => secured,
         Err(error) => return failed(&error),
     };
-    if Protection::of(&settings).is_secured() || private::is_shared(config.node.data_dirs()) {
-        private::keep_from_others(config.node.data_dirs());
-    }
+    private::keep_from_others(config.node.data_dirs());
     if let Err(error) = variables.mark_directory() {
         return failed(&error);
     }

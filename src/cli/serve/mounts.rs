@@ -1,4 +1,4 @@
-//! Finds the mounts of a container that Kafka's images would use, and klamm does not (decision 38). Pure.
+//! Finds the volumes and config files in a container that Kafka's images would use, and klamm does not (decision 38). Pure.
 //!
 //! Such a volume stays empty, while the data goes to one without a name, which `docker compose down` leaves
 //! behind. Such a file may have the security of the broker.
@@ -76,10 +76,9 @@ impl Container<'_> {
         let mut unused = Vec::new();
         for folder in CONFIG_FOLDERS {
             for file in CONFIG_FILES.map(|name| Path::new(folder).join(name)) {
-                if let Some(mount) = holder_of(&file)
-                    && (self.exists)(&file)
-                {
-                    known.push(mount.source);
+                // It can also be in a Secret of Kubernetes, or in the image itself.
+                if (self.exists)(&file) {
+                    known.extend(holder_of(&file).map(|mount| mount.source));
                     unused.push(Unused::Configs(file));
                 }
             }
@@ -156,16 +155,16 @@ impl Unused {
             },
             Self::Configs(path) => Concern {
                 problem: format!(
-                    "The file {} is mounted where Kafka's images read their configs, but klamm does not read it.",
+                    "The file {} is where Kafka's images read their configs, but klamm does not read it.",
                     path.display()
                 ),
                 advice: if path
                     .extension()
                     .is_some_and(|extension| extension == "properties")
                 {
-                    "Convert it with `klamm config import FILE --to klamm.toml`. Mount the result, name it in the variable KLAMM_CONFIG, and mount the old file no longer.".into()
+                    "Convert it with `klamm config import FILE --to klamm.toml`. Mount the result, name it in the variable KLAMM_CONFIG, and take the old file out of the container.".into()
                 } else {
-                    "Set sasl.jaas.config, or create the first user with the variable KLAMM_ADD_SCRAM. Then remove the mount.".into()
+                    "Set sasl.jaas.config, or create the first user with the variable KLAMM_ADD_SCRAM. Then take the file out of the container.".into()
                 },
             },
         }
@@ -223,6 +222,7 @@ mod tests {
                 "/etc/kafka/server.properties",
             ),
             ("/bitnami/kafka", "/bitnami/kafka/config/server.properties"),
+            ("", "/opt/kafka/config/server.properties"),
         ] {
             assert_eq!(
                 unused(mount, file, "", "/var/lib/klamm"),
@@ -249,7 +249,7 @@ mod tests {
             ("/var/lib/klamm", "/scratch/logs,,/", "/var/lib/klamm"),
         ] {
             assert_eq!(
-                unused(volumes, "/etc/kafka/server.properties", log_dirs, data_dir),
+                unused(volumes, "/etc/kafka/secrets/key", log_dirs, data_dir),
                 []
             );
         }

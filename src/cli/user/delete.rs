@@ -12,7 +12,7 @@ use klamm_client::credentials::{self, users};
 
 #[derive(Args)]
 #[command(
-    after_help = "Open connections of the user stay open until they end. The rules of the user remain, and would apply to a new user of the same name.
+    after_help = "klamm closes the connections of the user, and deletes the delegation tokens that it owns or has created. The rules of the user remain, and would apply to a new user of the same name.
 
 Examples:
   klamm user delete alice
@@ -55,6 +55,14 @@ impl Delete {
             confirm(client, change).await?;
         }
         let mut outcomes = Vec::new();
+        // The connections of this command end with its own user.
+        let own = client
+            .options()
+            .credentials
+            .as_ref()
+            .and_then(|it| it.user());
+        let mut known = Vec::from_iter(known);
+        known.sort_by_key(|(name, _)| own == Some(name));
         for (name, mechanisms) in known {
             let deleted = if self.dry_run {
                 Ok(())

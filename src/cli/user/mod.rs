@@ -1,5 +1,6 @@
 //! `klamm user`: users with passwords (SCRAM credentials).
 
+mod close;
 mod delete;
 mod list;
 mod password;
@@ -33,6 +34,8 @@ enum UserCommand {
     Create(set::Create),
     /// Replace the password of a user
     SetPassword(set::SetPassword),
+    /// Close the connections that use an earlier password of a user
+    CloseConnections(close::CloseConnections),
     /// List the users and their SASL mechanisms
     List(list::List),
     /// Delete users
@@ -46,6 +49,7 @@ pub fn run(args: UserArgs) -> Result {
         match args.command {
             UserCommand::Create(command) => command.run(client, format).await,
             UserCommand::SetPassword(command) => command.run(client, format).await,
+            UserCommand::CloseConnections(command) => command.run(client, format).await,
             UserCommand::List(command) => command.run(client, format).await,
             UserCommand::Delete(command) => command.run(client, format).await,
         }

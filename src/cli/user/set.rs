@@ -3,6 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 
+use super::close;
 use super::password::NewPassword;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
@@ -10,6 +11,7 @@ use klamm_base::metadata::access::principals::user_as_typed;
 use klamm_base::words::{argument, quoted};
 use klamm_client::Client;
 use klamm_client::credentials::{set_password, users};
+use klamm_client::old_passwords::{Nodes, OldConnections};
 
 #[derive(Args)]
 #[command(
@@ -30,10 +32,11 @@ pub struct Create {
 
 #[derive(Args)]
 #[command(
-    after_help = "Connections that are open stay open. The next login needs the new password.
+    after_help = "The next login needs the new password. Open connections stay open, so that applications can change their password without an interruption; the command counts them.
 
 Examples:
   klamm user set-password alice
+  klamm user set-password alice --close-connections
   klamm user set-password alice --ask"
 )]
 pub struct SetPassword {
@@ -42,10 +45,13 @@ pub struct SetPassword {
     name: String,
     #[command(flatten)]
     password: NewPassword,
+    /// Close the connections that have authenticated with an earlier password
+    #[arg(long)]
+    close_connections: bool,
 }
 
 /// A name without a type: ACLs call the same user `User:alice`.
-fn name(text: &str) -> Result<String, String> {
+pub(super) fn name(text: &str) -> Result<String, String> {
     let name = text.strip_prefix("User:").unwrap_or(text);
     match name.is_empty() || name.contains(char::is_control) {
         true => Err("expected the name of a user, such as alice".into()),
@@ -58,6 +64,8 @@ struct Output {
     name: String,
     /// Null if the user of the command has chosen it.
     password: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old_connections: Option<OldConnections>,
 }
 
 impl Create {
@@ -73,7 +81,9 @@ impl Create {
             ));
         }
         let name = quoted(&user_as_typed(&self.name));
-        set(client, format, self.name, &self.password, "Created user").await?;
+        set(client, self.name, &self.password)
+            .await?
+            .print(format, "Created user")?;
         if !format.is_json() {
             note(format!(
                 "With access control, a new user may do nothing yet. For example:\n  klamm acl allow {name} read TOPIC --group GROUP"
@@ -98,7 +108,20 @@ impl SetPassword {
         let done = "Changed the password of user";
         let login = client.options().credentials.as_ref();
         let is_own = login.and_then(|it| it.user()) == Some(&*self.name);
-        set(client, format, self.name, &self.password, done).await?;
+        let nodes = Nodes::connect(client).await?;
+        if self.close_connections && nodes.is_none() {
+            return Err(close::not_klamm());
+        }
+        let mut output = set(client, self.name, &self.password).await?;
+        // A random password must be printed in any case.
+        let mut counted = Ok(());
+        if let Some(nodes) = nodes {
+            let old = nodes
+                .old_connections(&output.name, self.close_connections)
+                .await;
+            counted = old.map(|old| output.old_connections = Some(old));
+        }
+        output.print(format, done)?;
         if is_own {
             note(
                 "warning: this command has logged in with the old password. Put the new one into its profile or password file, or the next command cannot log in.",
@@ -106,30 +129,33 @@ impl SetPassword {
         } else if !format.is_json() {
             note("Put it into the profiles and .properties files of this user.");
         }
-        Ok(())
+        counted?;
+        output
+            .old_connections
+            .map_or(Ok(()), |old| close::conclude(&old, &output.name, format))
     }
 }
 
-async fn set(
-    client: &Client,
-    format: Format,
-    name: String,
-    new: &NewPassword,
-    done: &str,
-) -> Result {
+async fn set(client: &Client, name: String, new: &NewPassword) -> Result<Output> {
     let (password, is_random) = new.choose(&name)?;
     set_password(client, &name, &password).await?;
-    let answer = Output {
+    Ok(Output {
         name,
         password: is_random.then_some(password),
-    };
-    format.print(&answer, || {
-        let password = answer
-            .password
-            .as_ref()
-            .map(|password| format!("Password: {password}\n"));
-        format!("{done} {}.\n{}", answer.name, password.unwrap_or_default())
+        old_connections: None,
     })
+}
+
+impl Output {
+    fn print(&self, format: Format, done: &str) -> Result {
+        format.print(self, || {
+            let password = self
+                .password
+                .as_ref()
+                .map(|password| format!("Password: {password}\n"));
+            format!("{done} {}.\n{}", self.name, password.unwrap_or_default())
+        })
+    }
 }
 
 #[cfg(test)]

@@ -50,6 +50,7 @@ fn of_user(principal: &str) -> Option<String> {
         .map(|(kind, _)| kind.to_ascii_lowercase());
     let is_certificate = name.contains('=');
     let why = match kind.as_deref() {
+        _ if name.is_empty() => "write its name after User:",
         Some("user") => "write the name alone, or with User: in this spelling",
         Some("group" | "groups" | "role" | "roles" | "team") => {
             "write Group:NAME for a group or a role in a token"

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use super::mistakes::mistake;
 use super::names::CLUSTER;
-use super::settings;
+use super::settings::{self, Settings};
 use crate::{Client, credentials};
 use klamm_base::ErrorCode;
-use klamm_base::metadata::access::principals::GROUP;
+use klamm_base::metadata::access::principals::{GROUP, USER};
 use klamm_base::metadata::access::{Acl, AclOperation, AclPermission, AclResourceType};
 use klamm_network::connection::ClientError;
 use klamm_network::security::authorizer::{Authorizer, Requester};
@@ -26,9 +26,11 @@ pub struct Change<'a> {
 
 /// Who makes a change.
 pub struct Author {
-    /// `None` if a certificate, or a token without groups, has the name.
+    /// `None` if a certificate has the name, or the broker does not tell that of a token.
     pub user: Option<String>,
     pub groups: Arc<Groups>,
+    /// Whether it has logged in with a token, which needs the identity provider.
+    pub has_token: bool,
     pub host: IpAddr,
 }
 
@@ -46,6 +48,10 @@ pub enum Objection {
     NoEffect(String),
     #[error("no known user could change users and rules after this")]
     LockOut,
+    #[error(
+        "no user with a password could change users and rules after this, which is needed while the identity provider is down"
+    )]
+    LastPassword,
 }
 
 impl Author {
@@ -55,16 +61,16 @@ impl Author {
         let local = client.any().await?.local();
         let mut user = credentials.and_then(|it| it.user()).map(str::to_owned);
         let mut groups = Groups::none();
-        if user.is_none()
-            && let Some(session) = client.session().await?
-            && !session.groups.is_empty()
-        {
+        let has_token = credentials.is_some() && user.is_none();
+        if has_token && let Some(session) = client.session().await? {
             user = Some(session.user.to_string());
-            groups = Groups::named(&Vec::from_iter(session.groups.iter().map(|it| it.as_str())));
+            let names = Vec::from_iter(session.groups.iter().map(|it| it.as_str()));
+            groups = Groups::of(&names, session.has_unknown_groups);
         }
         Ok(Self {
             user,
             groups,
+            has_token,
             host: local.map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |it| it.ip()),
         })
     }
@@ -92,6 +98,10 @@ pub async fn review(
                 no_effect = user
                     .map(|it| format!("no rule applies to {it}, who is in super.users"))
                     .or_else(|| denials.iter().find_map(unused));
+                match lacks_prefix(client, &settings, &denials).await {
+                    Some(why) if settings.has_unlisted_users => warnings.push(why),
+                    why => no_effect = no_effect.or(why),
+                }
             }
             Err(_) if denials.is_empty() => {}
             Err(_) => {
@@ -105,7 +115,12 @@ pub async fn review(
     let may_lock_out = !change.deleted_users.is_empty()
         || restrictions.any(|acl| acl.resource.kind == AclResourceType::Cluster);
     if objection.is_none() && may_lock_out && locks_out(client, author, change).await? {
-        objection = Some(Objection::LockOut);
+        let keeps_token = author.has_token && !change.deleted_users.is_empty();
+        objection = Some(if keeps_token {
+            Objection::LastPassword
+        } else {
+            Objection::LockOut
+        });
     }
     Ok(Review {
         objection,
@@ -113,14 +128,32 @@ pub async fn review(
     })
 }
 
+/// Finds a denial for a name that is no SCRAM user, and that lacks the prefix of the users with tokens.
+async fn lacks_prefix(client: &Client, settings: &Settings, denials: &[&Acl]) -> Option<String> {
+    let prefix = settings.user_prefix.as_deref()?;
+    let names = denials
+        .iter()
+        .filter_map(|acl| acl.principal.strip_prefix(USER));
+    let names =
+        names.filter(|name| !name.starts_with(prefix) && !["*", "ANONYMOUS"].contains(name));
+    let names = Vec::from_iter(BTreeSet::from_iter(names.map(str::to_owned)));
+    let known = credentials::users(client, Some(&names)).await.ok()?;
+    let name = names.iter().find(|name| !known.contains_key(*name))?;
+    Some(format!(
+        "{name} is no SCRAM user, and the identity provider's user of that name is {prefix}{name}"
+    ))
+}
+
 async fn locks_out(
     client: &Client,
     author: &Author,
     change: &Change<'_>,
 ) -> Result<bool, ClientError> {
-    let own = author.user.as_deref();
-    // This client has logged in without a password, so it can do that again.
-    if (own.is_none() || !author.groups.is_empty()) && !change.deleted_users.is_empty() {
+    // Only users with a password count then, because a token depends on the identity provider.
+    let needs_password = author.has_token && !change.deleted_users.is_empty();
+    let own = author.user.as_deref().filter(|_| !needs_password);
+    // This client has a certificate, so it can log in again.
+    if own.is_none() && !needs_password && !change.deleted_users.is_empty() {
         return Ok(false);
     }
     let mut users: BTreeSet<String> = match credentials::users(client, None).await {
@@ -135,7 +168,8 @@ async fn locks_out(
         Ok(acls) => acls,
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
             users.extend(own.map(str::to_owned));
-            return Ok(own.is_some() && users.iter().all(|it| change.deleted_users.contains(it)));
+            return Ok((own.is_some() || needs_password)
+                && users.iter().all(|it| change.deleted_users.contains(it)));
         }
         Err(error) => return Err(error),
     };
@@ -145,6 +179,7 @@ async fn locks_out(
         .config
         .authorizer;
     match own {
+        None if needs_password => {}
         // With its groups, it is a candidate of its own below.
         Some(_) if !author.groups.is_empty() => {}
         Some(own) => drop(users.insert(own.to_owned())),
@@ -173,7 +208,7 @@ async fn locks_out(
                 .all(|it| authorizer.decide(who, host, it, kind, CLUSTER).allowed)
         };
         // Other groups do not count, because it is unknown whether they have members.
-        if !author.groups.is_empty() && may_administer(own.unwrap_or(""), &author.groups) {
+        if !author.groups.is_empty() && own.is_some_and(|own| may_administer(own, &author.groups)) {
             return true;
         }
         let mut remaining = users.iter().filter(|user| !deleted.contains(user));

@@ -2,8 +2,8 @@
 
 use crate::Client;
 use crate::cluster::Topics;
-use crate::configs::{ConfigEntry, ConfigResource};
-use klamm_base::config::def::sasl::GROUPS_CLAIM;
+use crate::configs::ConfigResource;
+use klamm_base::config::def::sasl::{GROUPS_CLAIM, USER_PREFIX};
 use klamm_base::config::{BrokerConfig, Inputs, load};
 use klamm_base::metadata::access::principals::GROUP;
 use klamm_network::connection::ClientError;
@@ -20,6 +20,10 @@ pub struct Settings {
     pub config: BrokerConfig,
     /// Whether it is known that no client has groups.
     pub ignores_groups: bool,
+    /// The prefix of the users with tokens, if they have one.
+    pub user_prefix: Option<String>,
+    /// Whether there may be users with a certificate, or with a password in `sasl.jaas.config`.
+    pub has_unlisted_users: bool,
 }
 
 /// Asks a broker. That needs the right to describe its configuration.
@@ -32,10 +36,16 @@ pub async fn of_authorizer(client: &Client) -> Result<Settings, ClientError> {
         .describe_configs(&ConfigResource::Broker(*broker), false)
         .await?;
     // The name can have the prefix of a listener.
-    let sets_claim = |entry: &ConfigEntry| {
-        entry.name.ends_with(GROUPS_CLAIM) && entry.value.as_ref().is_some_and(|it| !it.is_empty())
+    let values = |key: &'static str| {
+        let named = entries
+            .iter()
+            .filter(move |entry| entry.name.ends_with(key));
+        named.filter_map(|entry| entry.value.as_deref().filter(|it| !it.is_empty()))
     };
-    let ignores_groups = !entries.iter().any(sets_claim);
+    let ignores_groups = values(GROUPS_CLAIM).next().is_none();
+    let user_prefix = values(USER_PREFIX).next().map(str::to_owned);
+    let has_unlisted_users = values("ssl.client.auth").any(|it| it != "none")
+        || values("sasl.enabled.mechanisms").any(|it| it.contains("PLAIN"));
     let set = entries
         .into_iter()
         .filter(|entry| KEYS.contains(&entry.name.as_str()))
@@ -51,6 +61,8 @@ pub async fn of_authorizer(client: &Client) -> Result<Settings, ClientError> {
     Ok(Settings {
         config: BrokerConfig::of(&settings),
         ignores_groups,
+        user_prefix,
+        has_unlisted_users,
     })
 }
 

@@ -8,6 +8,7 @@ use super::line::{Id, Line};
 use crate::times::shown;
 use klamm_base::audit::{Class, LastStop, operations};
 use klamm_base::ids::{BrokerId, TimestampMs};
+use klamm_base::visible::escaped;
 use klamm_base::words::plural;
 
 #[derive(Default)]
@@ -86,7 +87,18 @@ impl Continuity {
         if !process.add(sequence, line.time) {
             return false;
         }
-        match &*line.api.operation {
+        match line.operation() {
+            operations::VARIOUS => {
+                let count = plural(
+                    line.count.unwrap_or(1) as i64,
+                    &format!("{} record", line.class()),
+                );
+                let (user, time) = (escaped(line.user()), shown(line.time));
+                let text = format!(
+                    "Node {node} only counted {count} of the user {user} until {time}, without details."
+                );
+                self.reported.push((line.time, text));
+            }
             _ if !line.is(Class::Node) => {}
             operations::START => {
                 process.last_stop = Some(line.unmapped.last_stop);
@@ -280,6 +292,30 @@ mod tests {
         assert_eq!(gaps_after_start(30, true, 25), 1);
         assert_eq!(gaps_after_start(30, true, 35), 0);
         assert_eq!(gaps_after_start(40, true, 35), 1);
+    }
+
+    #[test]
+    fn records_that_were_only_counted_are_a_gap() {
+        for (class, operation) in [("denial", "api"), ("login", "auth_protocol")] {
+            let mut line = json!({
+                "metadata": {"uid": format!("1.{:032x}.1", 1), "event_code": class},
+                "actor": {"user": {"name": "User:tool"}},
+                "count": 7,
+            });
+            line[operation] = if class == "login" {
+                json!("Various")
+            } else {
+                json!({"operation": "Various"})
+            };
+            let (line, mut continuity): (Line, _) =
+                (serde_json::from_value(line).unwrap(), Continuity::default());
+            continuity.add(line.id().unwrap(), &line);
+            let gaps = continuity.gaps(None);
+            assert!(
+                gaps[0].contains(&format!("7 {class} records of the user tool")),
+                "{gaps:?}"
+            );
+        }
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub(super) struct Line {
     metadata: Metadata,
     actor: Actor,
     src_endpoint: Endpoint,
-    pub api: Api,
+    api: Api,
     resources: Vec<Resource>,
     pub unmapped: Facts,
 }
@@ -38,12 +38,13 @@ macro_rules! parts {
 
 parts! {
     Metadata { uid: String, event_code: String }
-    Actor { user: User }
+    Actor { user: User, session: DelegationToken }
+    DelegationToken { credential_uid: String, issuer: String }
     User { name: String }
     Endpoint { ip: String }
     Api { operation: String }
     Resource { #[serde(rename = "type")] kind: String, name: String, data: Details }
-    Details { change: String, rule: String, error: String }
+    Details { change: String, rule: String, error: String, result: String }
     Facts { #[serde(rename = "audit.enable")] is_enabled: bool, last_stop: Option<LastStop> }
 }
 
@@ -82,6 +83,35 @@ impl Line {
         self.metadata.event_code == class.name()
     }
 
+    /// The API, the operation of ACLs, or the mechanism of a login.
+    pub fn operation(&self) -> &str {
+        if self.is(Class::Login) {
+            &self.auth_protocol
+        } else {
+            &self.api.operation
+        }
+    }
+
+    pub fn user(&self) -> &str {
+        as_typed(&self.actor.user.name)
+    }
+
+    pub fn class(&self) -> &str {
+        &self.metadata.event_code
+    }
+
+    fn result<'a>(&self, of_resource: &'a Details) -> &'a str {
+        match self.status_id {
+            _ if self.is(Class::Denial) => "denied",
+            _ if !of_resource.result.is_empty() => &of_resource.result,
+            REQUESTED => "requested",
+            FAILED => "failed",
+            // The records of release 0.6 have only the error.
+            _ if !of_resource.error.is_empty() => "failed",
+            _ => "done",
+        }
+    }
+
     pub fn passes(&self, filter: &Filter) -> bool {
         let is_refusal =
             self.is(Class::Denial) || self.is(Class::Login) && self.status_id == FAILED;
@@ -89,7 +119,7 @@ impl Line {
             && filter
                 .principal
                 .as_ref()
-                .is_none_or(|it| *it == self.actor.user.name)
+                .is_none_or(|it| *it == self.actor.user.name || *it == self.actor.session.issuer)
             && filter
                 .topic
                 .as_ref()
@@ -124,16 +154,9 @@ impl Display for Line {
             "{}  {:<4}  {:<16}  {:<15}",
             times::shown(self.time),
             self.id().map_or(-1, |it| it.node),
-            or_dash(as_typed(&self.actor.user.name)),
+            or_dash(self.user()),
             or_dash(&self.src_endpoint.ip),
         );
-        let result = |error: &str| match self.status_id {
-            _ if self.is(Class::Denial) => "denied",
-            REQUESTED => "requested",
-            FAILED => "failed",
-            _ if !error.is_empty() => "failed",
-            _ => "done",
-        };
         let operation = if self.is(Class::Login) {
             format!("Login with {}", self.auth_protocol)
         } else {
@@ -146,17 +169,30 @@ impl Display for Line {
             Some(count) => format!(", {count} more since {}", times::shown(self.start_time)),
             None => String::new(),
         };
+        let token = match &self.actor.session {
+            DelegationToken {
+                credential_uid: id,
+                issuer,
+            } if !id.is_empty() => {
+                format!(" (delegation token {id}, created by {})", as_typed(issuer))
+            }
+            _ => String::new(),
+        };
         let mut write = |result: &str, what: String, details: &[&str]| {
             let details = details.iter().filter(|it| !it.is_empty());
             let details = String::from_iter(details.map(|it| format!(": {it}")));
             writeln!(
                 f,
                 "{begin}  {result:<9}  {}",
-                escaped(&format!("{what}{count}{details}"))
+                escaped(&format!("{what}{count}{details}{token}"))
             )
         };
         if self.resources.is_empty() {
-            return write(result(""), operation, &[&self.status_detail]);
+            return write(
+                self.result(&Details::default()),
+                operation,
+                &[&self.status_detail],
+            );
         }
         for Resource { kind, name, data } in &self.resources {
             let rule = if self.is(Class::Denial) {
@@ -168,7 +204,7 @@ impl Display for Line {
             let name = if name.is_empty() { "(default)" } else { name };
             let details = [&data.change, &data.error, rule, &self.status_detail];
             write(
-                result(&data.error),
+                self.result(data),
                 format!("{operation} {kind} {name}"),
                 &details,
             )?;

@@ -3,7 +3,7 @@
 //! Unlike Kafka, klamm accepts changes of several mechanisms of one user in a request. All changes of
 //! a user are made, or none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
@@ -20,6 +20,7 @@ use crate::{Controller, Decision};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
 use klamm_base::config::def::sasl::USER_PREFIX;
+use klamm_base::metadata::access::principals::USER;
 use klamm_base::metadata::access::{ScramCredential, ScramMechanism};
 use klamm_base::metadata::{MetadataImage, MetadataRecord};
 use klamm_network::security::sasl::credential_from;
@@ -73,8 +74,21 @@ impl Controller {
                 .with_error_message(message)
         });
         let response = AlterUserScramCredentialsResponse::default().with_results(results.collect());
-        let changes = outcomes.into_values().flatten();
-        Decision::atomic(changes.flat_map(BTreeMap::into_values).collect(), response)
+        let deleted = outcomes.iter().filter_map(|(user, changes)| {
+            deletes_user(draft, user, changes.as_ref().ok()?)
+                .then(|| format!("{USER}{}", user.as_str()))
+        });
+        let deleted: BTreeSet<String> = deleted.collect();
+        // A token gives the permissions of its owner, and its creator knows its secret.
+        let tokens = draft.access().tokens();
+        let ended =
+            tokens.filter(|it| deleted.contains(&*it.owner) || deleted.contains(&*it.requester));
+        let ended = ended.map(|it| MetadataRecord::RemoveDelegationToken { id: it.id.clone() });
+        let changes = outcomes
+            .into_values()
+            .flatten()
+            .flat_map(BTreeMap::into_values);
+        Decision::atomic(changes.chain(ended).collect(), response)
     }
 
     /// With a password, a user of the identity provider would escape its groups and the end of its account.
@@ -88,6 +102,16 @@ impl Controller {
             None => Ok(()),
         }
     }
+}
+
+/// Whether the user has no credential after these changes.
+fn deletes_user(draft: &MetadataImage, user: &str, changes: &BTreeMap<i8, MetadataRecord>) -> bool {
+    ScramMechanism::ALL
+        .iter()
+        .all(|mechanism| match changes.get(&(*mechanism as i8)) {
+            Some(MetadataRecord::UserScramCredential { credential, .. }) => credential.is_none(),
+            _ => draft.access().credential(user, *mechanism).is_none(),
+        })
 }
 
 fn delete(draft: &MetadataImage, deletion: &ScramCredentialDeletion) -> Outcome {

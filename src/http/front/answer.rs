@@ -92,6 +92,10 @@ impl Entrance {
         route: &mut Option<&'a Route>,
         headers: &mut HeaderMap,
     ) -> Result<Response, Error> {
+        if let Some(why) = visitor.session.refuse_public_address() {
+            headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+            return Err(Error::new(403, why));
+        }
         self.wait_for_cluster(&visitor.session, headers).await?;
         let page = self.check_page(&visitor.session, &head)?;
         if page != Page::Own {

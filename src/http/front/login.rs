@@ -18,7 +18,7 @@ use klamm_base::time::Mono;
 use klamm_broker::Broker;
 use klamm_broker::api::http_login::{BASIC, Proof};
 use klamm_broker::api::session::{Origin, Session};
-use klamm_network::security::sasl::{Identity, Mechanism};
+use klamm_network::security::sasl::{Identity, Mechanism, Source};
 use klamm_web::{Caller, Credentials, Error, Login, Node};
 
 /// Most passwords that are remembered as correct.
@@ -91,6 +91,7 @@ impl Visitor {
         let origin = Origin {
             principal: Some(identity.principal),
             groups: identity.groups,
+            subject: identity.source.subject(),
             ..self.session.origin()
         };
         Ok(self.caller(node, origin, login, session_end))
@@ -107,6 +108,14 @@ impl Visitor {
         }
         if !scheme.eq_ignore_ascii_case("bearer") {
             let how = "this listener needs a login: send a user and a password (curl -u), or a bearer token";
+            // Browsers and many libraries first try without credentials.
+            if !authorization.is_empty() {
+                self.session.audit_failed_login(
+                    "HTTP",
+                    None,
+                    "the header Authorization is neither Basic nor Bearer",
+                );
+            }
             return Err(Error::unauthorized(how));
         }
         let verified = self.session.verify(Proof::Token(secret.trim())).await;
@@ -173,19 +182,25 @@ impl Passwords {
     async fn check(&self, session: &Session, encoded: &str) -> Result<(Identity, Login), Error> {
         let decoded = BASE64.decode(encoded).ok();
         let decoded = decoded.and_then(|bytes| String::from_utf8(bytes).ok());
-        let malformed = || Error::unauthorized("Basic needs USER:PASSWORD in UTF-8, as base64");
-        let pair = decoded.as_deref().and_then(|it| it.split_once(':'));
+        let malformed = || {
+            let reason = "Basic needs USER:PASSWORD in UTF-8, as base64";
+            session.audit_failed_login(BASIC, None, reason);
+            Error::unauthorized(reason)
+        };
+        let pair = decoded.as_deref().and_then(|it| session.split_basic(it));
         let (user, password) = pair.filter(|it| !it.1.is_empty()).ok_or_else(malformed)?;
         let key = Sha256::new()
             .chain_update(&*session.listener)
             .chain_update(" ");
+        // A new user can change where the name ends.
+        let key = key.chain_update(user.len().to_be_bytes());
         let key: [u8; 32] = key.chain_update(encoded).finalize().into();
         // Taken before the check, so that a change during the check is noticed next time.
         let accounts = Accounts::of(&session.broker, user);
         let login = Login::Password(accounts.credentials.clone());
         if self.0.lock().get(&key).is_some_and(|it| it.is(&accounts)) {
-            let identity = Identity::of(user);
-            session.audit_login(BASIC, &identity.principal);
+            let identity = Identity::of(user, Source::Other);
+            session.audit_login(BASIC, &identity);
             return Ok((identity, login));
         }
         let verified = session.verify(Proof::Password { user, password }).await;

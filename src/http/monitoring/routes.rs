@@ -1,6 +1,7 @@
 //! The routes of the HTTP listener.
 
 use std::io::Write;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use tokio::sync::Semaphore;
 
 use super::health::{Probe, Readiness};
 use klamm_base::metrics::{Exporter, Format};
+use klamm_base::nearby::Nearby;
 use klamm_base::tasks::{blocking, catching};
 use klamm_base::time::Clock;
 
@@ -36,7 +38,8 @@ pub struct App {
     exporter: Exporter,
     clock: Clock,
     readiness: Box<dyn Fn(Probe) -> Readiness + Send + Sync>,
-    connections: Box<dyn Fn() -> String + Send + Sync>,
+    connections: Box<dyn Fn() -> Option<String> + Send + Sync>,
+    nearby: Nearby,
     /// Metrics of a broker with many partitions are expensive, so they are collected for one
     /// request at a time. The work keeps the permit, because it continues after a disconnect.
     scrape: Arc<Semaphore>,
@@ -44,24 +47,30 @@ pub struct App {
 
 impl App {
     /// `readiness` is called for each probe and must not block. `connections`
-    /// returns the JSON of `/connections`.
+    /// returns the JSON of `/connections`, or `None` if the node is secured.
     pub fn new(
         exporter: Exporter,
         clock: Clock,
         readiness: impl Fn(Probe) -> Readiness + Send + Sync + 'static,
-        connections: impl Fn() -> String + Send + Sync + 'static,
+        connections: impl Fn() -> Option<String> + Send + Sync + 'static,
+        nearby: Nearby,
     ) -> Arc<Self> {
         Arc::new(App {
             exporter,
             clock,
             readiness: Box::new(readiness),
             connections: Box::new(connections),
+            nearby,
             scrape: Arc::new(Semaphore::new(1)),
         })
     }
 
     /// Answers one request, without reading its body.
-    pub(super) async fn answer<B>(self: Arc<Self>, request: Request<B>) -> Response<Full<Bytes>> {
+    pub(super) async fn answer<B>(
+        self: Arc<Self>,
+        peer: IpAddr,
+        request: Request<B>,
+    ) -> Response<Full<Bytes>> {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             let mut refused = respond(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET and HEAD\n");
             refused
@@ -69,15 +78,20 @@ impl App {
                 .insert(header::ALLOW, HeaderValue::from_static("GET, HEAD"));
             return refused;
         }
+        let refusal = self.nearby.check(peer, self.clock.mono()).err();
+        let details = refusal.is_none().then(|| request.headers());
         match request.uri().path() {
+            "/metrics" | "/connections" if let Some(why) = refusal => {
+                respond(StatusCode::FORBIDDEN, TEXT, why + "\n")
+            }
             "/" => respond(StatusCode::OK, HTML, INDEX),
             "/metrics" => self.metrics(request.headers()).await,
             "/healthz" if wants_json(request.headers()) => {
                 respond(StatusCode::OK, JSON, r#"{"alive":true}"#)
             }
             "/healthz" => respond(StatusCode::OK, TEXT, "alive\n"),
-            "/readyz" => self.probe(Probe::Ready, request.headers()),
-            "/in-sync" => self.probe(Probe::InSync, request.headers()),
+            "/readyz" => self.probe(Probe::Ready, details),
+            "/in-sync" => self.probe(Probe::InSync, details),
             "/connections" => self.connections().await,
             _ => respond(
                 StatusCode::NOT_FOUND,
@@ -87,17 +101,18 @@ impl App {
         }
     }
 
-    fn probe(&self, probe: Probe, headers: &HeaderMap) -> Response<Full<Bytes>> {
+    /// Without `headers`, the response has only its status: the health checks of load balancers can have public addresses.
+    fn probe(&self, probe: Probe, headers: Option<&HeaderMap>) -> Response<Full<Bytes>> {
         let readiness = (self.readiness)(probe);
         let status = if readiness.is_ready() {
             StatusCode::OK
         } else {
             StatusCode::SERVICE_UNAVAILABLE
         };
-        if wants_json(headers) {
-            respond(status, JSON, readiness.json())
-        } else {
-            respond(status, TEXT, readiness.text())
+        match headers {
+            None => respond(status, TEXT, ""),
+            Some(headers) if wants_json(headers) => respond(status, JSON, readiness.json()),
+            Some(_) => respond(status, TEXT, readiness.text()),
         }
     }
 
@@ -108,7 +123,12 @@ impl App {
             (self.connections)()
         }));
         match listed.await {
-            Ok(json) => respond(StatusCode::OK, JSON, json),
+            Ok(Some(json)) => respond(StatusCode::OK, JSON, json),
+            Ok(None) => respond(
+                StatusCode::FORBIDDEN,
+                TEXT,
+                "a secured node lists its connections only after authentication; use 'klamm cluster connections' without --http\n",
+            ),
             Err(_) => respond(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 TEXT,

@@ -125,7 +125,7 @@ async fn accept(
                     () = stop.cancelled() => return,
                     room = limit.make_room() => room,
                 };
-                let serve = serve_connection(stream, app.clone(), stop.clone());
+                let serve = serve_connection(stream, peer, app.clone(), stop.clone());
                 let (limit, evicted) = (limit.clone(), CancellationToken::new());
                 let number = limit.admitted.lock().add(peer.ip(), evicted.clone());
                 spawn_isolated(connections.track_future(async move {
@@ -149,6 +149,7 @@ async fn accept(
 
 async fn serve_connection(
     stream: TcpStream,
+    peer: SocketAddr,
     app: Arc<App>,
     stop: CancellationToken,
 ) -> hyper::Result<()> {
@@ -158,7 +159,7 @@ async fn serve_connection(
     system().set_dead_after(&socket, SEND_TIMEOUT);
     let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(SEND_TIMEOUT));
     let answer = service_fn(move |request| {
-        let answer = app.clone().answer(request);
+        let answer = app.clone().answer(peer.ip(), request);
         async move { Ok::<_, Infallible>(answer.await) }
     });
     let connection = http1::Builder::new()

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use klamm_base::metrics::{Exporter, Metrics};
+use klamm_base::nearby::Nearby;
 use klamm_base::time::Clock;
 
 struct Server {
@@ -40,7 +41,8 @@ async fn start() -> Server {
                 )])
             }
         },
-        || "{}".to_owned(),
+        || Some("{}".to_owned()),
+        Nearby::new(&[]),
     );
     let listener = HttpListener::bind(Some("127.0.0.1"), 0).unwrap();
     let address = listener.local_addr().unwrap();

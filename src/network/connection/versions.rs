@@ -38,8 +38,13 @@ pub fn ours<R: ApiRequest>() -> VersionRange {
 impl ServerVersions {
     /// Whether the broker has klamm's own APIs. Releases before 0.6 count as other brokers.
     pub fn is_klamm(&self) -> bool {
+        self.knows_level(LOWEST_KLAMM_VERSION)
+    }
+
+    /// Whether the server understands the messages of this level of `klamm.version`.
+    pub fn knows_level(&self, level: i16) -> bool {
         let levels = self.supported_features.get(KLAMM_VERSION);
-        levels.is_some_and(|it| it.max >= LOWEST_KLAMM_VERSION)
+        levels.is_some_and(|it| it.max >= level)
     }
 
     pub fn new(response: &ApiVersionsResponse) -> Self {

@@ -1,4 +1,7 @@
 //! The groups of a user, as its token names them. Pure.
+//!
+//! Invariant: allow ACLs apply only to the named groups. Deny ACLs also apply to their parents, such as `/interns`
+//! for `/interns/eu`, and to all groups if the token does not say which ones the user has.
 
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
@@ -7,11 +10,16 @@ use foldhash::HashSet;
 
 use klamm_base::metadata::access::principals::GROUP;
 
-/// Invariant: both fields have the same principals, such as `Group:payments`.
+/// All texts are principals, such as `Group:payments`.
 #[derive(Debug, Default)]
 pub struct Groups {
-    sorted: Vec<Arc<str>>,
+    /// Sorted.
+    named: Vec<Arc<str>>,
+    /// The named groups and their parents, sorted.
+    with_parents: Vec<Arc<str>>,
+    /// The same as a set.
     set: HashSet<Arc<str>>,
+    is_unknown: bool,
 }
 
 impl Groups {
@@ -20,44 +28,103 @@ impl Groups {
         NONE.clone()
     }
 
+    /// For a user who may be in any group.
+    pub fn unknown() -> Arc<Self> {
+        Arc::new(Self {
+            is_unknown: true,
+            ..Self::default()
+        })
+    }
+
     /// The names have no type.
     pub fn named<T: AsRef<str>>(names: &[T]) -> Arc<Self> {
-        let principal = |name: &T| Arc::from([GROUP, name.as_ref()].concat());
-        Self::of(names.iter().map(principal).collect())
+        let names = names.iter().map(T::as_ref);
+        let parents = names.clone().flat_map(|name| {
+            let ends = name.match_indices('/').filter(|(end, _)| *end > 0);
+            ends.map(|(end, _)| &name[..end])
+        });
+        let named = sorted(names.map(principal).collect());
+        let with_parents = sorted(
+            parents
+                .map(principal)
+                .chain(named.iter().cloned())
+                .collect(),
+        );
+        Arc::new(Self {
+            set: with_parents.iter().cloned().collect(),
+            named,
+            with_parents,
+            is_unknown: false,
+        })
     }
 
-    fn of(mut sorted: Vec<Arc<str>>) -> Arc<Self> {
-        sorted.sort();
-        sorted.dedup();
-        let set: HashSet<Arc<str>> = sorted.iter().cloned().collect();
-        debug_assert_eq!(set.len(), sorted.len());
-        Arc::new(Self { sorted, set })
+    /// The inverse of [`Self::names`] and [`Self::is_unknown`].
+    pub fn of<T: AsRef<str>>(names: &[T], is_unknown: bool) -> Arc<Self> {
+        if is_unknown {
+            Self::unknown()
+        } else {
+            Self::named(names)
+        }
     }
 
+    /// Whether no ACL of a group applies.
     pub fn is_empty(&self) -> bool {
-        self.sorted.is_empty()
+        self.named.is_empty() && !self.is_unknown
+    }
+
+    pub fn is_unknown(&self) -> bool {
+        self.is_unknown
     }
 
     /// Sorted, and without their type.
     pub fn names(&self) -> impl ExactSizeIterator<Item = &str> {
-        self.sorted.iter().map(|it| &it[GROUP.len()..])
+        self.named.iter().map(|it| &it[GROUP.len()..])
     }
 
+    /// Whether the deny ACLs of this principal apply.
     #[inline]
-    pub(super) fn contains(&self, principal: &str) -> bool {
-        !self.is_empty() && principal.starts_with(GROUP) && self.set.contains(principal)
+    pub(super) fn may_contain(&self, principal: &str) -> bool {
+        !self.is_empty()
+            && principal.starts_with(GROUP)
+            && (self.is_unknown || self.set.contains(principal))
     }
 
-    /// The name of the first group whose principal is sorted after this one.
-    pub(super) fn after(&self, principal: &str) -> Option<&str> {
-        let index = self.sorted.partition_point(|it| **it <= *principal);
-        Some(&self.sorted.get(index)?[GROUP.len()..])
+    /// For a principal that it [may contain](Self::may_contain), or that is no group: whether only deny ACLs apply.
+    #[inline]
+    pub(super) fn only_denies(&self, principal: &str) -> bool {
+        let is_exact = !self.is_unknown && self.named.len() == self.with_parents.len();
+        !is_exact
+            && principal.starts_with(GROUP)
+            && self
+                .named
+                .binary_search_by(|it| (**it).cmp(principal))
+                .is_err()
     }
+
+    /// The name of the first group that it may contain, and whose principal is sorted after this one.
+    pub(super) fn after(&self, principal: &str) -> Option<&str> {
+        if self.is_unknown {
+            debug_assert!(!principal.starts_with(GROUP), "it may contain that one");
+            return (principal < GROUP).then_some("");
+        }
+        let index = self.with_parents.partition_point(|it| **it <= *principal);
+        Some(&self.with_parents.get(index)?[GROUP.len()..])
+    }
+}
+
+fn principal(name: &str) -> Arc<str> {
+    [GROUP, name].concat().into()
+}
+
+fn sorted(mut principals: Vec<Arc<str>>) -> Vec<Arc<str>> {
+    principals.sort();
+    principals.dedup();
+    principals
 }
 
 impl PartialEq for Groups {
     fn eq(&self, other: &Self) -> bool {
-        self.sorted == other.sorted
+        self.named == other.named && self.is_unknown == other.is_unknown
     }
 }
 
@@ -65,6 +132,6 @@ impl Eq for Groups {}
 
 impl Hash for Groups {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.sorted.hash(state);
+        self.named.hash(state);
     }
 }

@@ -6,23 +6,22 @@ use std::sync::Arc;
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::access::{Acl, AclPermission};
 use klamm_base::metadata::uploads::Claim;
-use klamm_base::metadata::{MetadataImage, MetadataRecord};
+use klamm_base::metadata::{ConfigResource, MetadataImage, MetadataRecord, ResourceType};
 
 /// The last schemas may be in no snapshot, but running producers and uploaded records have their ids.
 const SKIPPED_SCHEMA_IDS: i32 = 1000;
 const DEFAULT_CONTEXT: &str = ".";
 
-/// Access that was taken away, and that the restore gives again.
+/// Access that was taken away after the snapshot of a restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReturningAccess {
+pub struct RevokedAccess {
     pub deleted_users: Vec<Arc<str>>,
     pub old_passwords: Vec<Arc<str>>,
     pub removed_grants: Vec<Arc<Acl>>,
-    /// The restore lacks them.
     pub added_denials: Vec<Arc<Acl>>,
 }
 
-impl ReturningAccess {
+impl RevokedAccess {
     pub(super) fn between(restored: &MetadataImage, newest: &MetadataImage) -> Self {
         let (restored, newest) = (restored.access(), newest.access());
         let users: BTreeSet<&Arc<str>> = newest.credentials().map(|(user, ..)| user).collect();
@@ -54,6 +53,54 @@ impl ReturningAccess {
             added_denials: only_in(&newest, &restored, AclPermission::Deny),
         }
     }
+}
+
+/// The records that give the `restored` metadata the users, ACLs and delegation tokens of the `newest`. Added ones
+/// count, too, because they may have replaced the only administrator.
+pub(super) fn newest_access(
+    restored: &MetadataImage,
+    newest: &MetadataImage,
+) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    let (old, new) = (restored.access(), newest.access());
+    records.extend(
+        old.acls()
+            .map(|(id, _)| MetadataRecord::RemoveAccessControlEntry { id }),
+    );
+    records.extend(
+        new.acls()
+            .map(|(id, acl)| MetadataRecord::AccessControlEntry {
+                id,
+                acl: acl.clone(),
+            }),
+    );
+    records.extend(
+        old.tokens()
+            .map(|it| MetadataRecord::RemoveDelegationToken { id: it.id.clone() }),
+    );
+    records.extend(new.tokens().cloned().map(MetadataRecord::DelegationToken));
+    let credentials = old.credentials().chain(new.credentials());
+    records.extend(
+        credentials.map(|(user, mechanism, _)| MetadataRecord::UserScramCredential {
+            user: user.clone(),
+            mechanism,
+            credential: new.credential(user, mechanism).cloned(),
+        }),
+    );
+    // A dynamic `sasl.jaas.config` has users, and others of these configs admit clients.
+    let resource = ConfigResource {
+        kind: ResourceType::Broker,
+        name: "".into(),
+    };
+    let (old, new) = (restored.configs_of(&resource), newest.configs_of(&resource));
+    let keys = old.iter().chain(new.iter()).map(|(key, _)| key);
+    let keys = keys.filter(|key| key.starts_with("sasl.") || key.starts_with("ssl."));
+    records.extend(keys.map(|key| MetadataRecord::Config {
+        resource: resource.clone(),
+        key: key.clone(),
+        value: new.get(key).map(Arc::from),
+    }));
+    records
 }
 
 /// The records that give the `restored` metadata the counters of the `newest`, and its deleted topics.

@@ -33,7 +33,7 @@ use futures_util::future::BoxFuture;
 pub use self::basis::Basis;
 pub use self::groups::GroupLogs;
 pub(crate) use self::groups::{NEVER_DELETED, left_out_endings};
-pub use self::later::ReturningAccess;
+pub use self::later::RevokedAccess;
 use self::logs::Logs;
 pub use self::options::RestoreOptions;
 pub(crate) use self::options::check_room;

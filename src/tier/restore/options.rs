@@ -13,6 +13,8 @@ const CLOCK_TOLERANCE_MS: i64 = 5000;
 pub struct RestoreOptions {
     /// Nothing that was written after this time counts.
     pub at: Option<TimestampMs>,
+    /// Users and ACLs are those of that time, too. Otherwise they are the newest in the bucket.
+    pub takes_old_access: bool,
     /// All uploads, and not one restore point. That may tear transactions.
     pub is_latest: bool,
     /// Without any, all topics. Those with the state of the cluster are always restored.
@@ -43,6 +45,7 @@ impl RestoreOptions {
         Ok(Self {
             // Otherwise, a later plan would find more.
             at: at.map(|at| at.min(now)),
+            takes_old_access: at.is_some(),
             ..Self::default()
         })
     }

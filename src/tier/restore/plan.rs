@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::basis::Basis;
-use super::later::{self, ReturningAccess};
+use super::later::{self, RevokedAccess};
 use super::options::RestoreOptions;
 use super::partition::PlannedPartition;
 use super::snapshots::{first_intact, read_catalog, refused};
@@ -20,6 +20,7 @@ use klamm_base::config::Overrides;
 use klamm_base::config::protection::Protection;
 use klamm_base::coordinator_topics;
 use klamm_base::ids::{Offset, TimestampMs, TopicId};
+use klamm_base::metadata::access::AccessImage;
 use klamm_base::metadata::restores::TopicRestore;
 use klamm_base::metadata::{
     ConfigResource, MetadataDelta, MetadataImage, MetadataRecord, ResourceType, TopicImage,
@@ -50,13 +51,16 @@ impl Plan {
         on_progress: &OnProgress,
     ) -> Result<Self, RestoreError> {
         let catalog = read_catalog(objects).await?;
-        let basis = Basis::read(objects, &catalog, &options).await?;
+        let mut basis = Basis::read(objects, &catalog, &options).await?;
         let names = catalog.up_to(None);
         let (newest_name, newest) = if names[0] == basis.name {
             (basis.name, basis.snapshot.clone())
         } else {
-            first_intact(objects, &names, &mut Vec::new()).await?
+            // A damaged snapshot may have had a revocation.
+            first_intact(objects, &names, &mut basis.damaged).await?
         };
+        basis.damaged.sort();
+        basis.damaged.dedup();
         let mut plan = Self {
             at: basis.name.time,
             former: former_topics(objects, &catalog, &basis).await?,
@@ -180,17 +184,29 @@ impl Plan {
         Ok(counted.collect())
     }
 
-    pub fn returning_access(&self) -> ReturningAccess {
-        ReturningAccess::between(&self.basis.snapshot.image, &self.newest.image)
+    /// It returns only with [`RestoreOptions::takes_old_access`].
+    pub fn revoked_access(&self) -> RevokedAccess {
+        RevokedAccess::between(&self.basis.snapshot.image, &self.newest.image)
+    }
+
+    /// The users and ACLs of the restored cluster.
+    pub fn access(&self) -> &AccessImage {
+        let snapshot = if self.options.takes_old_access {
+            &self.basis.snapshot
+        } else {
+            &self.newest
+        };
+        snapshot.image.access()
     }
 
     /// Whether the restored node must be secured. A cluster that was secured later stays so.
     pub fn protection(&self) -> &Protection {
-        let own = &self.basis.snapshot.protection;
-        if own.is_secured() {
+        let (own, newest) = (&self.basis.snapshot.protection, &self.newest.protection);
+        let takes_own = self.options.takes_old_access || !newest.is_secured();
+        if own.is_secured() && takes_own {
             own
         } else {
-            &self.newest.protection
+            newest
         }
     }
 
@@ -262,6 +278,9 @@ impl Plan {
             self.last_number,
             now,
         ));
+        if !self.options.takes_old_access {
+            records.extend(later::newest_access(&image, &self.newest.image));
+        }
         records.extend(self.kept_configs().into_iter().map(|(key, value)| {
             MetadataRecord::Config {
                 resource: ConfigResource {

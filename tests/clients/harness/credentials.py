@@ -89,6 +89,7 @@ class Credentials:
             "sasl.oauthbearer.jwks.endpoint.url": self.keys_url,
             "sasl.oauthbearer.expected.issuer": ISSUER,
             "sasl.oauthbearer.expected.audience": AUDIENCE,
+            "sasl.oauthbearer.user.prefix": "",
         }
         of_listener = {
             "sasl.enabled.mechanisms": ",".join(MECHANISMS),

@@ -297,8 +297,8 @@ fn judge(
         },
         Resource::ClientMetrics => Ok(()),
         Resource::Broker | Resource::BrokerDefault => {
-            let before = BrokerConfig::of(settings).conflicts();
-            let after = BrokerConfig::of(&settings.with_layer(resource, &result)).conflicts();
+            let before = BrokerConfig::of(settings).problems();
+            let after = BrokerConfig::of(&settings.with_layer(resource, &result)).problems();
             match after
                 .into_iter()
                 .find(|conflict| !before.contains(conflict))

@@ -1,6 +1,7 @@
 //! The audit log.
 
 use super::keys;
+use crate::config::check::matches_name;
 
 pub const AUDIT_ENABLE: &str = "audit.enable";
 pub const AUDIT_RETENTION: &str = "audit.retention.ms";
@@ -11,7 +12,7 @@ keys! {
         /// Record logins, changes and denials in the topic `__audit`.
         "audit.enable" = "false" => is_enabled: bool
 
-        /// Topics whose reads and writes are recorded, too: names, prefixes that end in `*`, or `*`.
+        /// Topics whose reads and writes are recorded, too: names, prefixes that end in `*` or `.*`, or `*`.
         "audit.access.topics" = "" => access_topics: Vec<String> { form("names and prefixes such as salaries,hr-*", check_topics) }
 
         /// How long `__audit` keeps its records. If the nodes differ, the longest time applies.
@@ -42,12 +43,12 @@ impl AuditConfig {
     }
 
     pub fn records_access_to(&self, topic: &str) -> bool {
-        self.access_topics
-            .iter()
-            .any(|it| match it.strip_suffix('*') {
-                Some(prefix) => topic.starts_with(prefix),
-                None => it == topic,
-            })
+        // `hr-.*` is probably meant as a regular expression. The shorter prefix covers both readings.
+        let matches = |pattern: &String| match pattern.strip_suffix(".*") {
+            Some(prefix) => topic.starts_with(prefix),
+            None => matches_name(pattern, topic),
+        };
+        self.access_topics.iter().any(matches)
     }
 }
 
@@ -60,5 +61,20 @@ fn check_topics(plain: &str) -> Result<(), String> {
             "`{wrong}` is neither the name of a topic, nor a prefix that ends in *"
         )),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::BrokerConfig;
+
+    #[test]
+    fn pattern_in_the_style_of_a_regular_expression_records_its_topics() {
+        let mut config = BrokerConfig::default().audit;
+        config.access_topics = vec!["hr-.*".into(), "pay*".into(), "keys".into()];
+        for topic in ["hr-salaries", "payments", "keys"] {
+            assert!(config.records_access_to(topic), "{topic}");
+        }
+        assert!(!config.records_access_to("hr") && !config.records_access_to("keys2"));
     }
 }

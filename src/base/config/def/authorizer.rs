@@ -18,7 +18,7 @@ keys! {
         "authorizer.class.name" = "" => authorizer_class_name: String { one_of(STANDARD) }
 
         /// Principals that may do everything, whatever the access control lists say. Separated by
-        /// semicolons. `Group:NAME` stands for the members of a [group](acls.md#rights-for-teams).
+        /// semicolons, or a TOML array. `Group:NAME` stands for the members of a [group](acls.md#rights-for-teams).
         "super.users" = "" => super_users: String { form("User:NAME;User:NAME", check_principals) }
 
         /// Whether everybody may use resources without an access control list.

@@ -1,6 +1,7 @@
 //! The schema registry, the REST proxy and the console.
 
 use super::keys;
+use crate::config::check::{check_pairs, elements_of, pair_in};
 use crate::config::listeners;
 use crate::config::value::Password;
 use crate::urls::{Url, is_protected_url};
@@ -49,6 +50,13 @@ keys! {
         /// The secret of this client, if it has one. It never leaves the nodes.
         "console.oidc.client.secret" = null => oidc_client_secret: Option<Password> { example("secret") }
 
+        /// The id of a separate client for `klamm login`, if the provider needs one for the device flow. It must
+        /// be in `sasl.oauthbearer.expected.audience`, too.
+        "console.oidc.device.client.id" = null => oidc_device_client_id: Option<String> { example("klamm-cli") }
+
+        /// The secret of the client for `klamm login`, if it has one. It never leaves the nodes.
+        "console.oidc.device.client.secret" = null => oidc_device_client_secret: Option<Password> { example("secret") }
+
         /// The address of the console in the browser. The provider must know it as a redirect address.
         /// Without it, only `klamm login` uses the provider.
         "console.oidc.redirect.url" = null => oidc_redirect_url: Option<String>
@@ -56,6 +64,10 @@ keys! {
 
         /// The scopes that klamm asks for. Some providers need `offline_access` to renew a login, or `groups`.
         "console.oidc.scopes" = "openid,profile" => oidc_scopes: Vec<String>
+
+        /// Additional parameters for the request that begins a login, as `NAME=VALUE`.
+        "console.oidc.parameters" = "" => oidc_parameters: Vec<String>
+            { form("NAME=VALUE pairs", check_parameters), example("prompt=select_account") }
 
         /// The listener whose TLS and SASL configs apply to `schema.registry.listener` and
         /// `rest.proxy.listener`. The default is the first one in `listeners`. Required if that
@@ -101,6 +113,16 @@ fn check_redirect_url(url: &str) -> Result<(), String> {
         );
     }
     Ok(())
+}
+
+fn check_parameters(plain: &str) -> Result<(), String> {
+    const OWN: &str = "response_type client_id client_secret redirect_uri scope state nonce code_challenge code_challenge_method";
+    check_pairs(plain)?;
+    let mut names = elements_of(plain).filter_map(pair_in).map(|(name, _)| name);
+    match names.find(|name| OWN.split(' ').any(|own| own == *name)) {
+        Some(name) => Err(format!("klamm sets the parameter {name} itself")),
+        None => Ok(()),
+    }
 }
 
 fn hosts(plain: &str) -> Result<(), String> {

@@ -3,6 +3,7 @@
 use super::keys;
 use crate::config::listeners;
 use crate::memory::{self, Share};
+use crate::nearby;
 
 keys! {
     /// Listeners, advertised addresses, and limits for clients.
@@ -23,6 +24,11 @@ keys! {
         /// Security protocol of each listener name: PLAINTEXT, SSL (TLS), SASL_PLAINTEXT or SASL_SSL.
         "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT" =>
             listener_security_protocol_map: String { form("NAME:PROTOCOL pairs", listeners::check_protocol_map) }
+
+        /// Further networks from which clients may connect [without authentication](security.md#without-authentication),
+        /// such as `203.0.113.0/24`, or `*` for all. Loopback, private addresses and the node's own subnets always may.
+        "anonymous.allowed.networks" = "" => anonymous_allowed_networks: Vec<String>
+            { form("IP addresses, networks in CIDR notation, or *", nearby::check_networks), example("203.0.113.0/24") }
 
         /// Selects the inter-broker listener: the one named after this protocol. Ignored if
         /// `inter.broker.listener.name` is set.

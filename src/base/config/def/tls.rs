@@ -34,8 +34,8 @@ keys! {
         "ssl.keystore.certificate.chain" = null => ssl_keystore_certificate_chain: Option<Password> { cluster_wide, example("-----BEGIN CERTIFICATE-----") }
 
         /// PEM or PKCS12 file with the certificate authorities (CAs) for client certificates. A
-        /// certificate in it that is not a CA is trusted itself, but cannot sign others. By
-        /// default, klamm uses the system's CAs.
+        /// certificate in it that is not a CA is trusted itself, but cannot sign others.
+        /// `ssl.client.auth` needs this config or `ssl.truststore.certificates`.
         "ssl.truststore.location" = null => ssl_truststore_location: Option<String> { paths, cluster_wide, example("/etc/klamm/clients-ca.pem") }
 
         /// Format of the trust store, recognized like that of the key store.
@@ -61,6 +61,13 @@ keys! {
 }
 
 impl TlsConfig {
+    /// Whether clients are asked for certificates, but no trust store says whose count.
+    pub fn lacks_trust_store(&self) -> bool {
+        self.ssl_client_auth != ClientAuth::None
+            && self.ssl_truststore_location.is_none()
+            && self.ssl_truststore_certificates.is_none()
+    }
+
     /// The TLS of a client, whose keys have the same names. `value` returns the text of a key.
     pub fn of_client<'a>(value: impl Fn(&'static str) -> Option<&'a str>) -> Result<Self, String> {
         let mut texts = BTreeMap::new();

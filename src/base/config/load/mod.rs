@@ -125,7 +125,7 @@ pub fn load(inputs: Inputs) -> Result<Settings, Problems> {
                 problems.push(Problem::new(message, Some(fixed.place.clone())));
             }
         }
-        for conflict in config.conflicts() {
+        for conflict in config.problems() {
             let place = BROKER
                 .find(conflict.key)
                 .and_then(|key| settings.fixed(key))

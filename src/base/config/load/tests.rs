@@ -76,6 +76,18 @@ fn values_may_have_units_and_lists_may_be_arrays() {
 }
 
 #[test]
+fn super_users_may_be_an_array() {
+    let settings = load(file(
+        r#"super.users = ["User:CN=admin,O=shop", "Group:/ops"]"#,
+    ))
+    .unwrap();
+    assert_eq!(
+        value(&settings, "super.users").as_deref(),
+        Some("User:CN=admin,O=shop;Group:/ops")
+    );
+}
+
+#[test]
 fn paths_may_begin_with_the_home_directory() {
     let mut inputs = file("log.dirs = '~/a, /b'");
     inputs.environment = vec![("HOME".into(), "/home/ann".into())];

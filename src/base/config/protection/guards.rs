@@ -8,7 +8,7 @@ use crate::config::broker::BrokerConfig;
 use crate::config::check::{HIDDEN, elements_of, without_url_secrets};
 use crate::config::def::BROKER;
 use crate::config::def::audit::AUDIT_ENABLE;
-use crate::config::def::sasl::{GROUPS_CLAIM, USER_PREFIX};
+use crate::config::def::sasl::{GROUPS_CLAIM, REQUIRED_CLAIMS, USER_PREFIX};
 use crate::config::def::tls::ClientAuth;
 use crate::config::key::Type;
 use crate::config::listener_keys::{MECHANISMS, name_of};
@@ -101,7 +101,6 @@ pub(super) const OF_LISTENERS: &[Guard] = &[
     vital(PROTOCOL, When::Always, is_weaker_protocol),
     vital(CLIENT_AUTH, When::Tls, |before, now| before == "required" && now != "required"),
     guard("ssl.enabled.protocols", When::Tls, has_more_elements),
-    // Without a trust store, all authorities of the system count.
     guard(TRUST_STORE, When::ClientCertificates, differs),
     guard("ssl.principal.mapping.rules", When::ClientCertificates, differs),
     guard("sasl.enabled.mechanisms", When::Sasl, has_more_elements),
@@ -111,6 +110,7 @@ pub(super) const OF_LISTENERS: &[Guard] = &[
     guard("sasl.oauthbearer.expected.audience", OAUTH, differs),
     guard("sasl.oauthbearer.expected.issuer", OAUTH, differs),
     guard("sasl.oauthbearer.sub.claim.name", OAUTH, differs),
+    vital(REQUIRED_CLAIMS, OAUTH, |before, now| !before.is_empty() && now.is_empty()),
     vital(USER_PREFIX, OAUTH, is_changed),
     // A node that reads no groups, or the wrong claim, ignores the denials for groups.
     vital(GROUPS_CLAIM, OAUTH, is_changed),

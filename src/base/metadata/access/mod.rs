@@ -71,6 +71,17 @@ impl AccessImage {
         self.credentials.get(&(Arc::from(user), mechanism))
     }
 
+    /// Whether the user has a credential for any mechanism.
+    pub fn has_user(&self, user: &str) -> bool {
+        let has = |mechanism: &ScramMechanism| self.credential(user, *mechanism).is_some();
+        ScramMechanism::ALL.iter().any(has)
+    }
+
+    /// Whether the users and the delegation tokens are the same.
+    pub fn has_credentials_of(&self, other: &Self) -> bool {
+        self.credentials == other.credentials && self.tokens == other.tokens
+    }
+
     /// Sets the credential of a user, or removes it.
     pub(super) fn set_credential(
         &mut self,

@@ -13,6 +13,7 @@ pub fn handle(cx: &Context, _: DescribeSessionRequest) -> Reply<DescribeSessionR
     Reply::Now(DescribeSessionResponse {
         user: owned(session.principal().name()),
         groups: session.groups().names().map(owned).collect(),
+        has_unknown_groups: session.groups().is_unknown(),
         is_authenticated: session.is_authenticated(),
         has_authorizer: session.is_limited(),
         is_super_user: session.is_super_user(),

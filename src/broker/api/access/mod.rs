@@ -2,6 +2,7 @@
 
 pub mod alter_client_quotas;
 pub mod alter_user_scram_credentials;
+pub mod close_connections;
 pub mod create_acls;
 pub mod create_delegation_token;
 pub mod delete_acls;

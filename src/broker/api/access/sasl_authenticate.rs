@@ -26,7 +26,7 @@ pub fn handle(cx: &Context, request: SaslAuthenticateRequest) -> Reply<SaslAuthe
             return Reply::Now(response);
         }
         return Reply::alone(async move {
-            refuse(&session, "SASL", None, reason).await;
+            refuse(&session, "SASL", reason).await;
             response
         });
     };

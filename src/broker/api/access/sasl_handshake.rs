@@ -10,7 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::authentication::{enabled, mechanisms, refuse};
 use crate::api::reply::Reply;
 use crate::api::session::Context;
-use crate::doctor::causes::access::needless_login;
+use crate::doctor::causes::access::{NO_SASL, needless_login};
 use klamm_base::ErrorCode;
 
 pub fn handle(cx: &Context, request: SaslHandshakeRequest) -> Reply<SaslHandshakeResponse> {
@@ -20,6 +20,7 @@ pub fn handle(cx: &Context, request: SaslHandshakeRequest) -> Reply<SaslHandshak
         let response = refused(ErrorCode::IllegalSaslState);
         let protocol = session.security_protocol();
         if !protocol.has_sasl() {
+            session.audit_failed_login("SASL", None, NO_SASL);
             session.report(needless_login(protocol));
         }
         if !session.login.is_required() {
@@ -27,13 +28,7 @@ pub fn handle(cx: &Context, request: SaslHandshakeRequest) -> Reply<SaslHandshak
         }
         let session = session.clone();
         return Reply::alone(async move {
-            refuse(
-                &session,
-                "SASL",
-                None,
-                "SaslHandshake during an authentication",
-            )
-            .await;
+            refuse(&session, "SASL", "SaslHandshake during an authentication").await;
             response
         });
     }
@@ -50,7 +45,6 @@ pub fn handle(cx: &Context, request: SaslHandshakeRequest) -> Reply<SaslHandshak
                 refuse(
                     &session,
                     "SASL",
-                    None,
                     "the client wants a mechanism that is not in sasl.enabled.mechanisms",
                 )
                 .await;

@@ -4,11 +4,12 @@
 
 use std::fmt::Display;
 
+use super::results::{self, Row};
 use super::{Change, Changed};
-use crate::api::audit::{OpenChange, error_name};
+use crate::api::audit::OpenChange;
 use crate::api::authorization::CLUSTER_NAME;
 use crate::api::table::requests::*;
-use klamm_base::audit::Resource;
+use klamm_base::audit::{Effect, Resource};
 use klamm_base::config::secrets;
 use klamm_base::metadata::access::AclOperation::{
     Alter, AlterConfigs, Create, CreateTokens, Delete, Read,
@@ -28,29 +29,48 @@ fn joined<T: Display>(items: impl IntoIterator<Item = T>) -> String {
     Vec::from_iter(items.into_iter().take(MOST).map(|it| it.to_string())).join(",")
 }
 
-/// Each line has a request, its names for the request and for [`Changed`], and where the response has the errors: the
-/// list, the name in its entries, and the list of their partitions. `own` is an error code of the whole response.
+/// Each line has a request, its names for the request and for [`Changed`], and the rows with the errors in its
+/// response. `own` is an error code of the whole response, which is the default.
 macro_rules! changes {
     ($( $request:ty, |$asked:pat_param, $changed:ident| $describe:expr
-        $(, $($own:ident)? [$list:ident => $name:ident $(/ $partitions:ident)?])? ; )*) => {$(
+        $(, $($own:ident)? |$answer:ident| $rows:expr)? ; )*) => {$(
         impl Change for $request {
             fn describe(&self, $changed: &mut Changed<'_>) {
                 let $asked = self;
                 $describe;
             }
 
-            $( fn set_results(response: &Response<Self>, change: &mut OpenChange) {
-                let rows = response.$list.iter();
-                change.set_errors(rows.map(|row| (row.$name.as_str(), changes!(@code row $($partitions)?))));
-                $( changes!(@$own change response); )?
+            $( fn set_results($answer: &Response<Self>, change: &mut OpenChange) {
+                change.set_results($rows);
+                $( changes!(@$own change $answer); )?
             } )?
         }
     )*};
-    (@code $row:ident) => { $row.error_code };
-    (@code $row:ident $partitions:ident) => {
-        $row.$partitions.iter().map(|it| it.error_code).find(|code| *code != 0).unwrap_or(0)
-    };
     (@own $change:ident $response:ident) => { $change.fail($response.error_code) };
+}
+
+/// The rows in a list. `=> name` is the field with the name of the resource; without it, they are about all resources.
+/// `/ list.field` are the partitions of an entry, with their number.
+macro_rules! rows {
+    ($list:expr => $name:ident) => {
+        $list
+            .iter()
+            .map(|it| Row::of(it.$name.as_str(), it.error_code))
+    };
+    ($list:expr => $name:ident / $partitions:ident . $number:ident) => {
+        $list.iter().flat_map(|it| {
+            it.$partitions.iter().map(move |one| Row {
+                partition: Some(one.$number),
+                ..Row::of(it.$name.as_str(), one.error_code)
+            })
+        })
+    };
+    ($list:expr) => {
+        $list.map(|it| Row {
+            code: it.error_code,
+            ..Row::default()
+        })
+    };
 }
 
 changes! {
@@ -60,77 +80,83 @@ changes! {
             let configs = some.iter().map(|it| setting(&it.name, it.value.as_deref()));
             changed.add_with(Create, Topic, &topic.name, &joined(configs));
         }
-    }, [topics => name];
+    }, |answer| rows!(answer.topics => name);
     CreatePartitionsRequest, |asked, changed| for topic in asked.topics.iter().filter(|_| !asked.validate_only) {
         changed.add_with(Alter, Topic, &topic.name, &format!("{} partitions", topic.count));
-    }, [results => name];
+    }, |answer| rows!(answer.results => name);
     DeleteRecordsRequest, |asked, changed| for topic in &asked.topics {
         let ends = topic.partitions.iter().map(|it| match it.offset {
             -1 => format!("{} before its end", it.partition_index),
             offset => format!("{} before {offset}", it.partition_index),
         });
         changed.add_with(Delete, Topic, &topic.name, &format!("partition {}", joined(ends)));
-    }, [topics => name / partitions];
+    }, |answer| rows!(answer.topics => name / partitions.partition_index);
     AlterConfigsRequest, |asked, changed| for it in asked.resources.iter().filter(|_| !asked.validate_only) {
         changed.add_config(it.resource_type, &it.resource_name, "all configs are replaced");
         for config in &it.configs {
             changed.add_config(it.resource_type, &it.resource_name, &setting(&config.name, config.value.as_deref()));
         }
-    }, [responses => resource_name];
+    }, |answer| answer.responses.iter().map(|it| config_row(it.resource_type, &it.resource_name, it.error_code));
     IncrementalAlterConfigsRequest, |asked, changed| for it in asked.resources.iter().filter(|_| !asked.validate_only) {
         for config in &it.configs {
             let verb = ["set", "delete", "append", "subtract"].get(config.config_operation as usize).unwrap_or(&"?");
             let change = format!("{verb} {}", setting(&config.name, config.value.as_deref()));
             changed.add_config(it.resource_type, &it.resource_name, &change);
         }
-    }, [responses => resource_name];
+    }, |answer| answer.responses.iter().map(|it| config_row(it.resource_type, &it.resource_name, it.error_code));
     AlterReplicaLogDirsRequest, |asked, changed| for dir in &asked.dirs {
         for topic in &dir.topics {
             changed.add("topic", &topic.name, &format!("to {}: {}", &*dir.path, joined(&topic.partitions)));
         }
-    }, [results => topic_name / partitions];
+    }, |answer| rows!(answer.results => topic_name / partitions.partition_index);
     AlterPartitionReassignmentsRequest, |asked, changed| for topic in &asked.topics {
         for it in &topic.partitions {
             let replicas = it.replicas.as_ref().map_or("cancel".into(), |all| joined(all.iter().map(|id| id.0)));
-            changed.add("topic", &topic.name, &format!("partition {}: {replicas}", it.partition_index));
+            changed.add_partition(&topic.name, it.partition_index, &replicas);
         }
-    }, own [responses => name / partitions];
+    }, own |answer| rows!(answer.responses => name / partitions.partition_index);
     ElectLeadersRequest, |asked, changed| {
         let kind = if asked.election_type == 0 { "preferred" } else { "unclean" };
         match &asked.topic_partitions {
             None => changed.add("cluster", CLUSTER_NAME, kind),
             Some(all) => all.iter().for_each(|it| changed.add("topic", &it.topic, &format!("{kind}: {}", joined(&it.partitions)))),
         }
-    }, own [replica_election_results => topic / partition_result];
+    }, own |answer| rows!(answer.replica_election_results => topic / partition_result.partition_id);
     WriteTxnMarkersRequest, |asked, changed| for marker in &asked.markers {
         let end = if marker.transaction_result { "commit" } else { "abort" };
         marker.topics.iter().for_each(|it| changed.add("topic", &it.name, &format!("{end} producer {}", marker.producer_id.0)));
-    };
+    }, |answer| answer.markers.iter().flat_map(|marker| rows!(marker.topics => name / partitions.partition_index));
 
     DeleteGroupsRequest, |asked, changed| for group in &asked.groups_names {
         changed.add_with(Delete, Group, group, "");
-    }, [results => group_id];
+    }, |answer| rows!(answer.results => group_id);
     OffsetDeleteRequest, |asked, changed| {
         changed.add_with(Delete, Group, &asked.group_id, &joined(asked.topics.iter().map(|it| it.name.as_str())));
-    };
+    }, own |answer| rows!(answer.topics.iter().flat_map(|it| &it.partitions));
     AlterShareGroupOffsetsRequest, |asked, changed| {
         changed.add_with(Read, Group, &asked.group_id, &joined(asked.topics.iter().map(|it| it.topic_name.as_str())));
-    };
+    }, own |answer| rows!(answer.responses.iter().flat_map(|it| &it.partitions));
     DeleteShareGroupOffsetsRequest, |asked, changed| {
         changed.add_with(Delete, Group, &asked.group_id, &joined(asked.topics.iter().map(|it| it.topic_name.as_str())));
-    };
+    }, own |answer| rows!(answer.responses.iter());
     SkipJobRequest, |asked, changed| {
         let job = format!("{}:{} offset {}", &*asked.topic, asked.partition, asked.offset);
         changed.add_with(Read, Group, &asked.group, &job);
     };
-    InitializeShareGroupStateRequest, |asked, changed| changed.add("group", &asked.group_id, "");
-    WriteShareGroupStateRequest, |asked, changed| changed.add("group", &asked.group_id, "");
-    DeleteShareGroupStateRequest, |asked, changed| changed.add("group", &asked.group_id, "");
+    InitializeShareGroupStateRequest, |asked, changed| changed.add("group", &asked.group_id, ""),
+        |answer| rows!(answer.results.iter().flat_map(|it| &it.partitions));
+    WriteShareGroupStateRequest, |asked, changed| changed.add("group", &asked.group_id, ""),
+        |answer| rows!(answer.results.iter().flat_map(|it| &it.partitions));
+    DeleteShareGroupStateRequest, |asked, changed| changed.add("group", &asked.group_id, ""),
+        |answer| rows!(answer.results.iter().flat_map(|it| &it.partitions));
 
     AlterUserScramCredentialsRequest, |asked, changed| {
         asked.deletions.iter().for_each(|it| changed.add("user", &it.name, &format!("delete {}", password(it.mechanism))));
         asked.upsertions.iter().for_each(|it| changed.add("user", &it.name, &format!("set {}", password(it.mechanism))));
-    }, [results => user];
+    }, |answer| rows!(answer.results => user);
+    CloseConnectionsRequest, |asked, changed| if !asked.is_dry_run {
+        changed.add("user", &asked.user, "close the connections with an earlier password");
+    };
     CreateDelegationTokenRequest, |asked, changed| match asked.owner_principal_name.as_deref() {
         Some(owner) if !owner.is_empty() && owner != changed.session.principal().name() => {
             let kind = asked.owner_principal_type.as_deref().unwrap_or("User");
@@ -144,7 +170,7 @@ changes! {
 
     UpdateFeaturesRequest, |asked, changed| for it in asked.feature_updates.iter().filter(|_| !asked.validate_only) {
         changed.add("feature", &it.feature, &format!("level {}", it.max_version_level));
-    }, own [results => feature];
+    }, own |answer| rows!(answer.results => feature);
     UnregisterBrokerRequest, |asked, changed| changed.add("node", &asked.broker_id.0.to_string(), "");
     AddRaftVoterRequest, |asked, changed| changed.add("node", &asked.voter_id.to_string(), "");
     RemoveRaftVoterRequest, |asked, changed| changed.add("node", &asked.voter_id.to_string(), "");
@@ -195,21 +221,44 @@ fn password(mechanism: i8) -> String {
     format!("the password for {name}")
 }
 
+/// The type of a resource with configs, as the audit log names it.
+fn config_kind(code: i8) -> &'static str {
+    match ResourceType::from_code(code) {
+        Some(ResourceType::Topic) => "topic",
+        Some(ResourceType::Group) => "group",
+        Some(ResourceType::ClientMetrics) => "client_metrics",
+        _ => "node",
+    }
+}
+
+fn config_row(kind: i8, name: &str, code: i16) -> Row<'_> {
+    Row {
+        kind: Some(config_kind(kind)),
+        ..Row::of(name, code)
+    }
+}
+
 impl Changed<'_> {
     fn add_config(&mut self, kind: i8, name: &str, change: &str) {
         match ResourceType::from_code(kind) {
             Some(ResourceType::Topic) => self.add_with(AlterConfigs, Topic, name, change),
             Some(ResourceType::Group) => self.add_with(AlterConfigs, Group, name, change),
-            other => {
-                let kind = if other == Some(ResourceType::ClientMetrics) {
-                    "client_metrics"
-                } else {
-                    "node"
-                };
+            _ => {
                 let rule = self.rule(AlterConfigs, Cluster, CLUSTER_NAME);
-                self.push(Resource::new(kind, name).changing(change), rule);
+                self.push(
+                    Resource::new(config_kind(kind), name).changing(change),
+                    rule,
+                );
             }
         }
+    }
+
+    fn add_partition(&mut self, topic: &str, partition: i32, change: &str) {
+        let resource = Resource {
+            partition: Some(partition),
+            ..Resource::new("topic", topic).changing(&format!("partition {partition}: {change}"))
+        };
+        self.push(resource, self.api_rule.clone().flatten());
     }
 
     fn add_balance(&mut self, action: balance::Action, asked: &BalanceRequest) {
@@ -273,10 +322,19 @@ impl Change for DeleteTopicsRequest {
     }
 
     fn set_results(response: &Response<Self>, change: &mut OpenChange) {
-        let rows = response.responses.iter();
-        change
-            .set_errors(rows.filter_map(|row| Some((row.name.as_ref()?.as_str(), row.error_code))));
         // A failure for an id has no name.
+        let named = response.responses.iter().map(|it| {
+            let name = it.name.as_ref().map(|name| name.to_string());
+            (
+                name.unwrap_or_else(|| uuid64::to_string(it.topic_id)),
+                it.error_code,
+            )
+        });
+        change.set_results(
+            Vec::from_iter(named)
+                .iter()
+                .map(|(name, code)| Row::of(name, *code)),
+        );
         if let Some(first) = response.responses.first()
             && response.responses.iter().all(|row| row.error_code != 0)
         {
@@ -288,7 +346,7 @@ impl Change for DeleteTopicsRequest {
 /// For responses that have one result for each entry of the request. All entries need the same right.
 fn set_errors_in_order(change: &mut OpenChange, codes: impl Iterator<Item = i16>) {
     for (resource, code) in change.resources().into_iter().flatten().zip(codes) {
-        resource.error = error_name(code);
+        results::set(resource, code);
     }
 }
 
@@ -315,7 +373,7 @@ impl Change for AlterClientQuotasRequest {
                 .map(|it| (&*it.entity_type, it.entity_name.as_deref()));
             (quota_name(names), entry.error_code)
         }));
-        change.set_errors(named.iter().map(|(name, code)| (&**name, *code)));
+        change.set_results(named.iter().map(|(name, code)| Row::of(name, *code)));
     }
 }
 
@@ -421,18 +479,16 @@ impl Change for DeleteAclsRequest {
                     Some(&it.principal),
                     Some(&it.host),
                 );
-                Resource {
-                    error: error_name(it.error_code),
-                    ..deleted.by_rule(&filter.rule)
-                }
+                let mut deleted = deleted.by_rule(&filter.rule);
+                results::set(&mut deleted, it.error_code);
+                deleted
             }));
             if result.matching_acls.is_empty() {
-                let error = if filter.error.is_empty() {
-                    "no rule matches".into()
-                } else {
-                    filter.error
-                };
-                resources.push(Resource { error, ..filter });
+                let unmatched = resources.push_mut(filter);
+                if unmatched.effect == Effect::Done {
+                    (unmatched.effect, unmatched.error) =
+                        (Effect::Failed, "no rule matches".into());
+                }
             }
         }
     }

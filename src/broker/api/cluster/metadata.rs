@@ -35,6 +35,7 @@ use tokio::time::timeout;
 
 use crate::Broker;
 use crate::api::audit::CREATED_AUTOMATICALLY;
+use crate::api::changes::results::Row;
 use crate::api::deduplicate::deduplicate;
 use crate::api::isolated::{ASK_ANOTHER_NODE, Steering};
 use crate::api::partition_view::{PartitionView, ids};
@@ -129,7 +130,7 @@ async fn create_missing(session: &Session, names: Vec<Arc<str>>) -> Vec<(Arc<str
         .broker
         .create_missing_topics(&session.controller(), names)
         .await;
-    change.set_errors(failed.iter().map(|(name, code)| (&**name, code.code())));
+    change.set_results(failed.iter().map(|(name, code)| Row::of(name, code.code())));
     change.finish();
     failed
 }

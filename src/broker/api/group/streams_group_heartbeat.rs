@@ -9,6 +9,7 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use crate::api::audit::{CREATED_AUTOMATICALLY, UNRECORDED};
+use crate::api::changes::results::Row;
 use crate::api::feature::require_feature;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};
@@ -136,11 +137,11 @@ async fn create(
         }
         Reply::Postponed(_) | Reply::Silent | Reply::Close(_) => return None,
     };
-    change.set_errors(
+    change.set_results(
         response
             .topics
             .iter()
-            .map(|it| (it.name.as_str(), it.error_code)),
+            .map(|it| Row::of(it.name.as_str(), it.error_code)),
     );
     change.finish();
     response.topics.iter().find_map(|topic| {

@@ -14,7 +14,11 @@ pub fn handle(cx: &Context, request: ActAsRequest) -> Reply<ActAsResponse> {
         peer,
         local: cx.session.local,
         principal: request.user.map(|user| Principal::user(&user)),
-        groups: Groups::named(&Vec::from_iter(request.groups.iter().map(|it| it.as_str()))),
+        groups: Groups::of(
+            &Vec::from_iter(request.groups.iter().map(|it| it.as_str())),
+            request.has_unknown_groups,
+        ),
+        subject: request.subject.map(|it| it.as_str().into()),
     });
     Reply::Now(ActAsResponse {})
 }

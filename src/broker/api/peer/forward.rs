@@ -18,6 +18,7 @@ pub fn handle(cx: &Context, request: ForwardRequest) -> Reply<ForwardResponse> {
         controller = controller.on_behalf_of(Actor {
             principal: request.principal.to_string(),
             address: request.client_address.to_string(),
+            credential: Default::default(),
         });
     }
     Reply::later(async move {

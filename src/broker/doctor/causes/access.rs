@@ -26,6 +26,7 @@ pub enum Closing {
     NewVersion,
     ExpiredLogin,
     TooManyConnections,
+    PublicAddress,
 }
 
 pub fn closed(why: Closing, cause: &str, protocol: Protocol) -> Finding {
@@ -49,6 +50,9 @@ pub fn closed(why: Closing, cause: &str, protocol: Protocol) -> Finding {
         Closing::NewVersion => "Set the client to an older protocol version, or upgrade klamm.",
         Closing::ExpiredLogin => {
             "Use a client that can log in again on an open connection, or raise connections.max.reauth.ms."
+        }
+        Closing::PublicAddress => {
+            "If you do not know this client, close the port in your firewall. Otherwise secure the listener, or add the client's network to anonymous.allowed.networks."
         }
         Closing::TooManyConnections => {
             "Reuse producers and consumers, instead of creating one for each task. `klamm cluster connections` lists the open connections."
@@ -82,10 +86,13 @@ pub fn failed_login(reason: &str, mechanisms: &[String]) -> Finding {
     )
 }
 
+pub const NO_SASL: &str = "the client uses SASL, but this listener does not";
+
 pub fn needless_login(protocol: Protocol) -> Finding {
-    let cause = "the client uses SASL, but this listener does not";
-    Finding::new(Kind::LoginFailed, cause, use_protocol(protocol))
+    Finding::new(Kind::LoginFailed, NO_SASL, use_protocol(protocol))
 }
+
+pub const UNKNOWN_GROUPS: &str = "The deny ACLs of all groups apply, because the token of this client has no groups claim. If the user is in no group, add it to sasl.oauthbearer.users.without.groups.";
 
 /// Only the advice names the resource, so that the cause can be shown to a user who may not see it.
 pub fn denied(
@@ -129,6 +136,9 @@ pub fn denied(
     };
     let advice = match by {
         Rule::Acl(acl) => match acl.principal.strip_prefix(GROUP) {
+            Some(_) if who.groups.is_unknown() => {
+                format!("An ACL denies it to a group. {UNKNOWN_GROUPS}")
+            }
             Some(group) => format!(
                 "An ACL denies it to a group in its token; `klamm acl why {} --member-of {}` shows which.",
                 rule(operation),
@@ -153,7 +163,7 @@ pub fn denied(
 /// A further sentence for a client with groups. Only an administrator knows which of them should get the right.
 fn about(groups: &Groups) -> String {
     const NAMED: usize = 5;
-    if groups.is_empty() {
+    if groups.names().len() == 0 {
         return String::new();
     }
     // Backticks mark the commands of an advice.

@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use crate::choice::is_confirmed;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note, print};
+use crate::private;
 use klamm_base::disk::RealDisk;
 use klamm_base::ids::BrokerId;
 use klamm_base::tasks::join_all;
@@ -102,6 +103,7 @@ impl Recover {
             .iter()
             .flatten()
             .try_for_each(|dir| check_owner(dir))?;
+        private::keep_from_others(&[]);
         let options = RecoveryOptions {
             new_cluster: self.new_cluster,
             lost: self.lost.map(BTreeSet::from_iter),

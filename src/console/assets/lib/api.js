@@ -1,7 +1,7 @@
 // Calls to the node, and the login that they carry. All addresses are relative, so that a reverse proxy can add a prefix.
 
 import { askedOtherTabs, authorization, dropLogin, keepLogin, ownLogin, session } from "./session.js";
-import { renew, renewIfDue } from "./sign-on.js";
+import { renewExpired, renewIfDue } from "./sign-on.js";
 
 export { session };
 
@@ -32,7 +32,7 @@ async function request(address, options = {}) {
     login = authorization();
     return await send(address, { ...options, login }).catch(async (error) => {
       if (error.status !== 401 || !ownLogin()?.refreshToken) throw error;
-      if (login === authorization()) await renew();
+      if (login === authorization()) await renewExpired();
       login = authorization();
       return send(address, { ...options, login });
     });

@@ -13,6 +13,7 @@ import { store } from "./store.js";
 /** A reverse proxy may serve several clusters under one origin. */
 const KEY = `klamm.login:${location.pathname}`;
 const RENEWALS = `${KEY}:renewals`;
+const ENDED = `${KEY}:ended`;
 /** The form appears if no tab has answered by then. A later answer still counts. */
 const ANSWER_MS = 500;
 
@@ -38,6 +39,7 @@ export const authorization = () => ownLogin()?.authorization;
 export const isSignedOn = () => ownLogin()?.renewAt !== undefined;
 
 export function keepLogin(login) {
+  ending.set(undefined);
   const id = crypto.getRandomValues(new Uint32Array(4)).join("-");
   sessionStorage.setItem(KEY, JSON.stringify({ ...login, id, renewals: 0 }));
   localStorage.removeItem(RENEWALS);
@@ -63,13 +65,29 @@ export function dropLogin(reason) {
   session.set(null);
 }
 
+/** For an expired token that cannot be renewed now. The refresh token stays, so a reload tries again. */
+export function suspendLogin(reason) {
+  ending.set(new Error(`Your login has expired, and cannot be renewed: ${reason}. Log in, or reload this page later.`));
+  session.set(null);
+}
+
 function restart() {
   sessionStorage.removeItem(KEY);
   // Nothing that the last user has seen may stay in memory.
   location.reload();
 }
 
+/** The refresh token of the login that this tab has ended before its reload. It is returned only once. */
+export function takeEndedLogin() {
+  const refreshToken = sessionStorage.getItem(ENDED);
+  sessionStorage.removeItem(ENDED);
+  return refreshToken;
+}
+
+/** The reloaded page revokes the login, so that a slow provider does not keep this page open. */
 export function logOut() {
+  const refreshToken = ownLogin()?.refreshToken;
+  if (refreshToken) sessionStorage.setItem(ENDED, refreshToken);
   localStorage.removeItem(KEY);
   restart();
 }

@@ -1,6 +1,16 @@
 // Logs in at the company's identity provider, and renews that login. The node talks to the provider for this page.
 
-import { askOtherTabs, dropLogin, isOutdated, keepRenewal, onLogin, ownLogin } from "./session.js";
+import {
+  askOtherTabs,
+  dropLogin,
+  ending,
+  isOutdated,
+  keepRenewal,
+  onLogin,
+  ownLogin,
+  suspendLogin,
+  takeEndedLogin,
+} from "./session.js";
 
 const PENDING = `klamm.sign-on:${location.pathname}`;
 /** After a failed renewal, the valid token is used for this long without another attempt. */
@@ -10,7 +20,9 @@ const SPENT_MS = 60_000;
 
 async function call(step) {
   const headers = { accept: "application/json", "content-type": "application/json", "x-klamm-console": "1" };
-  const options = { method: step ? "POST" : "GET", headers, body: JSON.stringify(step) };
+  // The user may close the tab right after logging out.
+  const keepalive = step?.step === "log_out";
+  const options = { method: step ? "POST" : "GET", headers, body: JSON.stringify(step), keepalive };
   const response = await fetch("console/api/sign-on", options).catch(() => {
     throw new Error("The node does not answer. Check that it runs and that you can reach it.");
   });
@@ -59,6 +71,13 @@ function takeAnswer() {
 }
 
 const returned = takeAnswer();
+
+const ended = takeEndedLogin();
+if (ended) {
+  call({ step: "log_out", refresh_token: ended }).catch(({ message }) =>
+    ending.set(new Error(`You are logged out here, but the provider has not revoked the login: ${message}`)),
+  );
+}
 
 /** The login with which the provider has sent the browser back; undefined if the page was opened otherwise. */
 export async function redeem() {
@@ -112,16 +131,24 @@ let renewing;
 let pausedUntil = 0;
 
 /** Fails with the status 401 if the session at the provider has ended. */
-export async function renew() {
+async function renew() {
   const login = ownLogin();
   if (!(Date.now() < login.retryAt)) await (renewing ??= renewInOneTab(login).finally(() => (renewing = undefined)));
-  if (ownLogin()?.failure) throw new Error(ownLogin().failure);
+  if (ownLogin()?.failure) throw Object.assign(new Error(ownLogin().failure), { status: 502 });
+}
+
+/** For a token that no longer works. If the provider does not renew it, the login page appears. */
+export function renewExpired() {
+  return renew().catch((error) => {
+    if (error.status && error.status !== 401 && ownLogin()?.refreshToken) suspendLogin(error.message);
+    throw error;
+  });
 }
 
 /** Resolves when a call can use the login. While the token is valid, no call waits for the provider. */
 export async function renewIfDue() {
   const [login, now] = [ownLogin(), Date.now()];
   if (!login?.refreshToken || now < login.renewAt) return;
-  if (now >= login.expiresAt) await renew();
+  if (now >= login.expiresAt) await renewExpired();
   else if (now >= pausedUntil) renew().catch(() => (pausedUntil = Date.now() + PAUSE_MS));
 }

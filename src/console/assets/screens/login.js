@@ -18,9 +18,10 @@ function authorization({ kind, user = "", password = "", token = "" }) {
 function SignOn({ signedOn }) {
   const redirectUrl = useLoad(offered, []).data;
   const failed = useLoad(() => signedOn, []).data;
+  const ended = ending.use();
   const { busy, error, run } = useAction();
   return html`${redirectUrl && html`<${Button} kind="primary" busy=${busy} onClick=${() => run(() => goToProvider(redirectUrl))}>Log in with your company account<//>`}
-    <${Failure} error=${error ?? (busy ? undefined : (failed ?? ending.get()))} />`;
+    <${Failure} error=${error ?? (busy ? undefined : (failed ?? ended))} />`;
 }
 
 export function Login({ signedOn }) {

@@ -7,7 +7,7 @@ import { html, useState } from "../lib/html.js";
 import { link } from "../lib/route.js";
 import { readOnly } from "../lib/session.js";
 import { klamm } from "../lib/shell.js";
-import { Copy, Field, FilterBox } from "../ui/controls.js";
+import { Check, Copy, Field, FilterBox } from "../ui/controls.js";
 import { Ask, Opener } from "../ui/dialog.js";
 import { useObjection } from "../ui/objection.js";
 import { Card, Content, Page } from "../ui/page.js";
@@ -24,21 +24,22 @@ const randomPassword = () =>
 /** Without `user`, it creates one. */
 function Password({ user, reload, onClose }) {
   const [random] = useState(randomPassword);
-  const { values, bind } = useForm({ name: user ?? "", password: random });
+  const { values, set, bind } = useForm({ name: user ?? "", password: random, close: false });
   const name = user ?? values.name.trim().replace(/^User:/, "");
   async function action() {
-    await api(path`user?name=${name}&new=${!user}`, { method: "PUT", body: values.password });
-    toast(user ? `Changed the password of ${name}` : `Created user ${name}`);
+    const address = path`user?name=${name}&new=${!user}&close=${values.close}`;
+    const connections = await api(address, { method: "PUT", body: values.password });
+    toast(user ? `Changed the password of ${name}. ${connections}` : `Created user ${name}`);
     reload();
   }
   return html`<${Ask} title=${user ? `New password for ${visible(user)}` : "New user"} verb=${user ? "Change password" : "Create user"}
-    command=${klamm(user ? "user set-password" : "user create", [name || "NAME"], { ask: values.password !== random })} action=${action} onClose=${onClose}>
+    command=${klamm(user ? "user set-password" : "user create", [name || "NAME"], { ask: values.password !== random, "close-connections": values.close })} action=${action} onClose=${onClose}>
     ${!user && html`<${Field} label="Name" required ...${bind("name")} />`}
     <div class="with-button">
       <${Field} label="Password" required class="mono" hint="Copy it now. The cluster cannot show it again." ...${bind("password")} />
       <${Copy} text=${values.password} label="Copy the password" />
     </div>
-    ${user && html`<p>The next login needs the new password. Open connections stay open.</p>`}
+    ${user && html`<${Check} checked=${values.close} onChange=${(close) => set({ close })}>Close the connections that use an earlier password<//>`}
   <//>`;
 }
 
@@ -51,7 +52,7 @@ function Delete({ user, reload, onClose }) {
   }
   return html`<${Ask} title="Delete user ${visible(user)}?" verb="Delete user" danger typed=${isOwn(user) && user}
     command=${klamm("user delete", [user], { yes })} insist=${check} action=${action} onClose=${onClose}>
-    <p>The user can no longer log in. Its ACLs remain, and would apply to a new user of the same name.</p>
+    <p>The user can no longer log in, and its connections are closed. Its ACLs remain, and would apply to a new user of the same name.</p>
     ${isOwn(user) && html`<${Notice} tone="warn">This is your own user.<//>`}
   <//>`;
 }

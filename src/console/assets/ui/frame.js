@@ -87,11 +87,12 @@ function Shortcuts({ onClose }) {
 
 /** The groups of a token explain most refusals. */
 function Account({ onClose }) {
-  const { principal, groups } = session.get();
+  const { principal, groups, has_unknown_groups } = session.get();
   return html`<${Dialog} label="Your account" onClose=${onClose}>
     <div class="stack padded">
       <h2>Your account</h2>
       <p>You are <b>${visible(principal)}</b>, with ${groups.length ? plural(groups.length, "group") : "no groups"}.</p>
+      ${has_unknown_groups && html`<p>Your token has no groups claim, so the denials for all groups apply to you.</p>`}
       ${
         groups.length > 0 &&
         html`<p>The rules for each group apply to you. A denial for one of them outweighs all other rules.</p>

@@ -77,6 +77,7 @@ pub fn actor() -> klamm_base::events::Actor {
     klamm_base::events::Actor {
         principal: "User:alice".into(),
         address: "10.0.0.7".into(),
+        credential: Default::default(),
     }
 }
 

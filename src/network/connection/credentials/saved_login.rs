@@ -97,12 +97,16 @@ impl SavedLogin {
         }
         // A full disk must show before the refresh token is spent.
         self.write(&saved).await?;
-        let mut client = self.client.clone();
-        client
-            .servers
-            .extend(saved.nodes.iter().filter_map(|it| it.parse().ok()));
+        let client = self.client_for(&saved);
         let answer = match saved.refresh_token.clone() {
-            Some(refresh_token) => client.send(&Step::Renew { refresh_token }).await,
+            Some(refresh_token) => {
+                client
+                    .send(&Step::Renew {
+                        refresh_token,
+                        is_device: true,
+                    })
+                    .await
+            }
             None => Err(Refusal::Rejected(
                 "the provider has given no refresh token".into(),
             )),
@@ -134,6 +138,39 @@ impl SavedLogin {
         saved.renew_at = saved.expires_at.min(failed_at + PAUSE_MS);
         self.write(&saved).await?;
         Ok(saved.id_token)
+    }
+
+    /// Revokes the login at the provider, and then deletes the file. Returns whether the provider can revoke logins.
+    /// After an error the file stays, so that this can be repeated.
+    pub async fn log_out(self: &Arc<Self>) -> Result<bool, String> {
+        let _lock = self.lock().await?;
+        let saved = self.read().await?;
+        let mut is_revoked = true;
+        if let Some(refresh_token) = saved.refresh_token.clone() {
+            let step = Step::LogOut {
+                refresh_token,
+                is_device: true,
+            };
+            is_revoked = match self.client_for(&saved).send(&step).await {
+                Ok(Outcome::LoggedOut { is_revoked }) => is_revoked,
+                Ok(_) => return Err("the node has not confirmed the logout".into()),
+                Err(Refusal::Rejected(why) | Refusal::Unavailable(why)) => return Err(why),
+            };
+        }
+        let path = self.path.clone();
+        let removed = blocking(move || std::fs::remove_file(path)).await;
+        removed.map_err(|error| format!("cannot delete {}: {error}", self.path.display()))?;
+        Ok(is_revoked)
+    }
+
+    fn client_for(&self, saved: &Saved) -> SignOnClient {
+        let mut client = self.client.clone();
+        let nodes = saved
+            .nodes
+            .iter()
+            .filter_map(|it| it.parse::<Address>().ok());
+        client.servers.extend(nodes);
+        client
     }
 
     /// The lock ends when the file is closed. The file of the tokens cannot have it, because it is replaced.

@@ -4,6 +4,7 @@
 //! Invariants:
 //! - super users may do everything; for all others, one ACL that denies the user or any of its
 //!   groups outweighs all that allow
+//! - a deny ACL of a group also applies to its subgroups, and to a user whose groups are unknown
 //! - a decision allocates nothing
 
 pub mod denials;
@@ -127,6 +128,7 @@ impl Authorizer {
             for acl in named.filter(|acl| applies(acl, host, operation)) {
                 match acl.permission {
                     AclPermission::Deny => return verdict(false, Rule::Acl(acl)),
+                    AclPermission::Allow if who.groups.only_denies(&acl.principal) => {}
                     AclPermission::Allow => allowed_by.set(Some(acl)),
                 }
             }

@@ -19,7 +19,8 @@ impl<'a> Requester<'a> {
     /// Whether a principal names the user or one of its groups. `User:*` does not.
     #[inline]
     pub(super) fn is(self, principal: &str) -> bool {
-        self.user.is(principal) || self.groups.contains(principal)
+        self.user.is(principal)
+            || self.groups.may_contain(principal) && !self.groups.only_denies(principal)
     }
 
     /// Each as its type and its name.
@@ -29,10 +30,11 @@ impl<'a> Requester<'a> {
     }
 }
 
+/// The principals whose deny ACLs apply.
 impl Principals for Requester<'_> {
     #[inline]
     fn contains(&self, principal: &str) -> bool {
-        principal == EVERYBODY || self.is(principal)
+        principal == EVERYBODY || self.user.is(principal) || self.groups.may_contain(principal)
     }
 
     fn after(&self, principal: &str) -> Option<[&str; 2]> {

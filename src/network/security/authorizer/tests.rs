@@ -280,6 +280,36 @@ fn denial_for_one_group_outweighs_all_allowing_rules() {
     assert!(may_write("bob", &["admins", "interns"]), "a super user");
 }
 
+#[test]
+fn parents_of_groups_and_unknown_groups_only_deny() {
+    let authorizer = authorizer(&[
+        "allow ann WRITE t from *",
+        "deny Group:/interns WRITE t from *",
+        "allow Group:/ops WRITE u from *",
+        "allow ann WRITE v from *",
+    ]);
+    let may_write = |groups: Arc<Groups>, topic: &str| {
+        let user = Principal::user("ann");
+        authorizer
+            .decide(
+                Requester::new(&user, &groups),
+                HERE,
+                Write,
+                AclResourceType::Topic,
+                topic,
+            )
+            .allowed
+    };
+    let named = |name: &str| Groups::named(&[name]);
+    assert!(!may_write(named("/interns/eu/2027"), "t") && !may_write(Groups::unknown(), "t"));
+    assert!(may_write(named("/interns-alumni"), "t") && may_write(named("/x/interns"), "t"));
+    assert!(!may_write(named("/ops/guests"), "u") && !may_write(Groups::unknown(), "u"));
+    assert!(
+        may_write(Groups::named(&["/ops", "/ops/eu"]), "u") && may_write(Groups::unknown(), "v")
+    );
+    assert!(!may_write(named("admins/guests"), "u"), "no super user");
+}
+
 proptest! {
     #[test]
     fn decisions_match_a_scan_of_all_acls(
@@ -297,9 +327,10 @@ proptest! {
     /// Resources have so many ACLs that the search skips some.
     #[test]
     fn all_acls_of_a_user_and_its_groups_are_found(
-        principals in proptest::collection::vec("((Group|User|Role|Zone|Alias):[!a-f]{1,2}|User:\\*)", 0..150),
+        principals in proptest::collection::vec("((Group|User|Role|Zone|Alias):[!a-f]{1,2}|Group:[ab]/[ab]|User:\\*)", 0..150),
         user in "[!a-f]{1,2}",
-        groups in proptest::collection::vec("[!a-f]{1,2}", 0..6),
+        groups in proptest::collection::vec("[!a-f]{1,2}(/[ab])?", 0..6),
+        is_unknown in proptest::bool::weighted(0.2),
         wants_all: bool,
     ) {
         let mut index = AclIndex::default();
@@ -309,13 +340,15 @@ proptest! {
             index.set(Uuid::from_u128(id), Some(Arc::new(rule)));
         }
         let mut own = Vec::from_iter(groups.iter().map(|it| format!("Group:{it}")));
+        own.extend(groups.iter().filter_map(|it| Some(format!("Group:{}", it.split_once('/')?.0))));
+        own.extend(principals.iter().filter(|it| is_unknown && it.starts_with("Group:")).cloned());
         own.extend([format!("User:{user}"), "User:*".into()]);
         let all = index.iter().map(|(_, acl)| acl);
         let mut expected = Vec::from_iter(all.filter(|acl| &*acl.resource.name == "t" && own.contains(&acl.principal.to_string())));
         let is_wanted = |acl: &Acl| wants_all || acl.permission == AclPermission::Deny;
         expected.retain(|acl| is_wanted(acl));
         expected.sort();
-        let (user, groups) = (Principal::user(&user), Groups::named(&groups));
+        let (user, groups) = (Principal::user(&user), Groups::of(&groups, is_unknown));
         let resource = (AclResourceType::Topic, PatternType::Literal, "t");
         let naming = |ruled| index.naming(ruled, Requester::new(&user, &groups), is_wanted);
         prop_assert_eq!(Vec::from_iter(index.ruled(resource).into_iter().flat_map(naming)), expected);

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use super::credential::{hash, hmac, is_password, is_same};
+use super::source::Source;
 use klamm_base::metadata::access::{AccessImage, ScramCredential, ScramMechanism};
 
 /// Iterations of unknown users while there are no users at all.
@@ -78,8 +79,8 @@ impl PasswordCheck {
         }
     }
 
-    /// Takes the same time whether the user exists or not.
-    pub fn run(&self) -> bool {
+    /// `None` if the password is wrong. Takes the same time whether the user exists or not.
+    pub fn run(&self) -> Option<Source> {
         let hashed = |password: &str| hash(ScramMechanism::Sha256, password.as_bytes());
         let is_stored = is_password(self.mechanism, &self.credential, &self.password);
         let given = hashed(&self.password);
@@ -87,7 +88,8 @@ impl PasswordCheck {
             .configured
             .as_deref()
             .is_some_and(|configured| is_same(&hashed(configured), &given));
-        is_stored | is_configured
+        let stored = is_stored.then(|| Source::Stored(self.mechanism, self.credential.clone()));
+        stored.or_else(|| is_configured.then(|| Source::configured(&self.password)))
     }
 }
 
@@ -131,7 +133,9 @@ mod tests {
         let image = with_alice();
         let is_right = |user, password, configured: Option<&str>| {
             let configured = configured.map(str::to_owned);
-            PasswordCheck::new(image.access(), user, password, configured).run()
+            PasswordCheck::new(image.access(), user, password, configured)
+                .run()
+                .is_some()
         };
         assert!(is_right("alice", "secret", None));
         assert!(!is_right("alice", "Secret", None));

@@ -23,10 +23,11 @@ use super::key_source::{KeySource, Pace};
 use super::mechanism::Mechanism;
 use super::plain::PlainMessage;
 use super::scram::{Challenge, ClientFirst};
+use super::source::Source;
 use super::{delegation, jwt};
-use crate::security::Principal;
+use crate::security::{Groups, Principal};
 use klamm_base::config::BrokerConfig;
-use klamm_base::config::def::sasl::{SaslConfig, jaas};
+use klamm_base::config::def::sasl::{SaslConfig, USER_PREFIX, jaas};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metadata::access::ScramMechanism;
 use klamm_base::tasks::blocking;
@@ -86,14 +87,30 @@ impl Authentication {
                     let end = challenge.answer(message)?;
                     let ClientFirst { user, is_token, .. } = &challenge.first;
                     let identity = match is_token {
-                        true => delegation::owner(at.image.access(), user, at.clock.wall_ms())?,
-                        false => Identity::of(user),
+                        true => Self::owner_of_token(user, at)?,
+                        false => Identity::of(user, challenge.source()),
                     };
                     Ok(Step::Done(identity, end))
                 }
                 Exchange::TokenRejected => Err(Failure::Told(INVALID_TOKEN.into())),
             }
         })
+    }
+
+    /// A delegation token has no groups, so it must not escape the deny ACLs of its owner's groups.
+    fn owner_of_token(id: &str, at: &Surroundings) -> Result<Identity, Failure> {
+        let mut identity = delegation::owner(at.image.access(), id, at.clock.wall_ms())?;
+        let owner = identity.principal.name();
+        let mut listeners = at
+            .config
+            .listener_security
+            .values()
+            .filter_map(|it| it.oauth());
+        if listeners.any(|it| it.may_have_groups(owner)) && Self::existing_user(owner, at).is_none()
+        {
+            identity.groups = Groups::unknown();
+        }
+        Ok(identity)
     }
 
     /// The user as whom the next message tries to log in, if it has a password.
@@ -110,10 +127,8 @@ impl Authentication {
     }
 
     pub fn existing_user(user: &str, at: &Surroundings) -> Option<Principal> {
-        let has_scram = |hash| at.image.access().credential(user, hash).is_some();
         let entries = at.rules(Mechanism::Plain).sasl_jaas_config.as_ref();
-        let exists = has_scram(ScramMechanism::Sha256)
-            || has_scram(ScramMechanism::Sha512)
+        let exists = at.image.access().has_user(user)
             || entries.is_some_and(|it| jaas::password_of(it.reveal(), user).is_some());
         exists.then(|| Principal::user(user))
     }
@@ -142,9 +157,9 @@ impl Authentication {
             .filter(|_| enabled.contains(&Mechanism::Plain))
             .and_then(|entries| jaas::password_of(entries.reveal(), user));
         let check = PasswordCheck::new(access, user, password, configured);
-        match self.salt(move || check.run()).await? && enabled.iter().any(has_account) {
-            true => Ok(Identity::of(user)),
-            false => Err(Failure::Credentials),
+        match self.salt(move || check.run()).await? {
+            Some(source) if enabled.iter().any(has_account) => Ok(Identity::of(user, source)),
+            _ => Err(Failure::Credentials),
         }
     }
 
@@ -153,16 +168,17 @@ impl Authentication {
         match self.check_token(token, at).await {
             Ok(Claims {
                 user,
+                subject,
                 groups,
                 expires_ms,
             }) => Ok(Identity {
                 groups,
                 expires_ms: Some(expires_ms),
-                ..Identity::of(&user)
+                ..Identity::of(&user, Source::Token(subject))
             }),
             Err(reason) => {
                 info!(reason, "rejected a token of OAUTHBEARER");
-                Err(Failure::told("the token is invalid or has expired"))
+                Err(Failure::Token(reason))
             }
         }
     }
@@ -198,9 +214,9 @@ impl Authentication {
 
     async fn bearer(&self, message: &[u8], at: &Surroundings) -> Result<Step, Failure> {
         let BearerMessage { token, wanted } = BearerMessage::parse(message)?;
-        let Ok(identity) = self.token(token, at).await else {
-            let answer = INVALID_TOKEN.as_bytes().to_vec();
-            return Ok(Step::Continue(Exchange::TokenRejected, answer));
+        let identity = match self.token(token, at).await {
+            Ok(identity) => identity,
+            Err(failure) => return Ok(Step::Rejecting(failure, INVALID_TOKEN.into())),
         };
         let prefix = at.rules(Mechanism::OauthBearer).user_prefix();
         let in_token = identity.principal.name().strip_prefix(prefix);
@@ -238,6 +254,15 @@ impl Authentication {
         loop {
             let keys = source.keys(has_unknown_key).await?;
             match keys.check(token, rules, at.clock.wall_ms()) {
+                // A user may have got its password before the prefix was set.
+                Ok(Claims { user, .. })
+                    if !rules.user_prefix().is_empty()
+                        && Self::existing_user(&user, at).is_some() =>
+                {
+                    return Err(format!(
+                        "its user {user} is also a user with a password; delete that one, or change {USER_PREFIX}"
+                    ));
+                }
                 Ok(claims) => return Ok(claims),
                 Err(InvalidToken::Because(reason)) => return Err(reason),
                 Err(InvalidToken::UnknownKey) if has_unknown_key => {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use super::credential::{credential_from, hmac, salt_password};
 use super::exchange::Identity;
 use super::failure::Failure;
+use super::source::Source;
 use crate::security::{Groups, Principal};
 use klamm_base::base64;
 use klamm_base::ids::TimestampMs;
@@ -66,7 +67,7 @@ pub fn owner(access: &AccessImage, id: &str, now_ms: TimestampMs) -> Result<Iden
         principal: Principal::user(name),
         groups: Groups::none(),
         expires_ms: Some(token.expires_ms),
-        by_delegation_token: true,
+        source: Source::Delegation(token.clone()),
     })
 }
 

@@ -4,8 +4,11 @@
 
 use serde_json::Value;
 
-use klamm_base::config::sign_on::ISSUER;
+use klamm_base::config::def::sasl::ISSUER;
 use klamm_base::urls::{is_protected_url, is_tls, web_url};
+
+/// The scope that asks for a refresh token.
+pub(super) const OFFLINE_ACCESS: &str = "offline_access";
 
 #[derive(Debug)]
 pub(super) struct Endpoints {
@@ -13,8 +16,13 @@ pub(super) struct Endpoints {
     pub authorization: String,
     pub token: String,
     pub device: Option<String>,
-    /// Whether the secret of a client belongs into the form, and not into the header `Authorization`.
-    pub wants_secret_in_form: bool,
+    pub revocation: Option<String>,
+    /// Whether the secret of a client can be in the form.
+    pub takes_secret_in_form: bool,
+    /// Whether it can be in the header `Authorization`.
+    pub takes_secret_in_header: bool,
+    /// Whether the provider lists its scopes, and `offline_access` is not among them.
+    pub lacks_offline_scope: bool,
 }
 
 pub(super) fn url_of(issuer: &str) -> String {
@@ -54,15 +62,23 @@ impl Endpoints {
         };
         let required =
             |name: &str| optional(name)?.ok_or_else(|| format!("the provider has no {name}"));
-        let methods = document["token_endpoint_auth_methods_supported"].as_array();
-        let supports = |method: &str| methods.is_some_and(|all| all.iter().any(|it| it == method));
+        let lists = |name: &str, wanted: &str| {
+            let all = document[name].as_array()?;
+            Some(all.iter().any(|it| it == wanted))
+        };
+        let supports =
+            |method: &str| lists("token_endpoint_auth_methods_supported", method) == Some(true);
         Ok(Self {
             keys: required("jwks_uri")?,
             authorization: required("authorization_endpoint")?,
             token: required("token_endpoint")?,
             device: optional("device_authorization_endpoint")?,
-            wants_secret_in_form: supports("client_secret_post")
-                && !supports("client_secret_basic"),
+            // Logins work without it.
+            revocation: optional("revocation_endpoint").unwrap_or_default(),
+            takes_secret_in_form: supports("client_secret_post"),
+            takes_secret_in_header: supports("client_secret_basic")
+                || !supports("client_secret_post"),
+            lacks_offline_scope: lists("scopes_supported", OFFLINE_ACCESS) == Some(false),
         })
     }
 }

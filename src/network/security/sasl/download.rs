@@ -1,23 +1,21 @@
 //! Reads the documents of an identity provider from `file://`, `http://` or `https://` URLs, and posts forms to it,
-//! with limits on size and time.
+//! with limits on size and time. `HTTPS_PROXY` and `NO_PROXY` apply.
 
 use std::collections::BTreeMap;
-use std::io::Read;
+use std::error::Error;
+use std::io::{self, Read};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use hyper::body::Incoming;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION};
-use hyper::http::request::Builder;
-use hyper::{Request, Response, StatusCode};
+use hyper::StatusCode;
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, LOCATION};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::redirect::Policy;
+use reqwest::{Client, RequestBuilder, Response};
 use serde_json::Value;
-use tokio::net::TcpStream;
 
 use super::discovery::{self, Endpoints};
-use crate::http;
-use crate::security::tls::TlsClient;
+use crate::security::tls::{TlsClient, reason};
 use klamm_base::base64;
 use klamm_base::config::def::sasl::{SaslConfig, file_of_url, jaas};
 use klamm_base::config::def::tls::TlsConfig;
@@ -102,12 +100,7 @@ impl Origin {
             }
             let response = self.get(&url).await?;
             match (response.status().as_u16(), response.headers().get(LOCATION)) {
-                (200, _) => {
-                    let body = http::read(response, SIZE).await;
-                    let (_, body) =
-                        body.map_err(|_| "the answer is incomplete or larger than 1 MiB")?;
-                    return Ok(body.to_vec());
-                }
+                (200, _) => return body_of(response).await,
                 (301..=303 | 307 | 308, Some(location)) => {
                     url = redirected(&url, &String::from_utf8_lossy(location.as_bytes()))?;
                 }
@@ -117,11 +110,10 @@ impl Origin {
         Err(format!("the server redirects more than {REDIRECTS} times"))
     }
 
-    pub(super) async fn get(&self, url: &Url) -> Result<Response<Incoming>, String> {
-        let tls = self.tls_for(url).await?;
+    pub(super) async fn get(&self, url: &Url) -> Result<Response, String> {
+        let client = client_with(self.tls_for(url).await?.as_ref())?;
         let accepted = "application/json, application/jwk-set+json, */*;q=0.1";
-        let request = Request::builder().header(ACCEPT, accepted);
-        send_to(url, tls.as_ref(), request, Bytes::new()).await
+        send(client.get(url.clone()).header(ACCEPT, accepted), url).await
     }
 
     /// Reads the stores each time, so that renewed ones apply.
@@ -166,8 +158,8 @@ pub(crate) async fn post_form(
     login: Option<&str>,
     fields: &[(&str, &str)],
 ) -> Result<(StatusCode, Value), String> {
-    let mut request = Request::builder()
-        .method("POST")
+    let mut request = client_with(tls)?
+        .post(url.clone())
         .header(ACCEPT, "application/json")
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
     if let Some(login) = login {
@@ -176,9 +168,8 @@ pub(crate) async fn post_form(
             format!("Basic {}", base64::encode(login.as_bytes())),
         );
     }
-    let response = send_to(url, tls, request, query_of(fields).into()).await?;
-    let read = http::read(response, SIZE).await;
-    let (status, body) = read.map_err(|_| "the answer is incomplete or larger than 1 MiB")?;
+    let response = send(request.body(query_of(fields)), url).await?;
+    let (status, body) = (response.status(), body_of(response).await?);
     Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
 }
 
@@ -196,34 +187,63 @@ pub(crate) fn seconds_in(field: &Value) -> Option<u32> {
     field.to_string().trim_matches('"').parse().ok()
 }
 
-/// Sends a request to an identity provider. `request` gets the path and the host of `url`.
-fn send_to<'a>(
-    url: &'a Url,
-    tls: Option<&'a TlsClient>,
-    request: Builder,
-    body: Bytes,
-) -> BoxFuture<'a, Result<Response<Incoming>, String>> {
+fn client_with(tls: Option<&TlsClient>) -> Result<Client, String> {
+    let builder = Client::builder()
+        .user_agent(concat!("klamm/", env!("CARGO_PKG_VERSION")))
+        .http1_only()
+        .redirect(Policy::none());
+    let builder = match tls {
+        Some(tls) => builder.tls_backend_preconfigured(tls.rustls_config()),
+        // A proxy could read and change requests without TLS.
+        None => builder.no_proxy().tls_certs_only([]),
+    };
+    builder.build().map_err(|error| error.to_string())
+}
+
+/// The errors have only the server of `url`, because its query may contain a secret.
+fn send(request: RequestBuilder, url: &Url) -> BoxFuture<'_, Result<Response, String>> {
     Box::pin(async move {
         let (host, port) = server_of(url);
-        let query = url.query().map(|it| format!("?{it}")).unwrap_or_default();
-        let request = request
-            .uri([url.path(), &query].concat())
-            .header(HOST, url.authority());
-        let request = request.body(body).map_err(|error| error.to_string())?;
-        let socket = TcpStream::connect((host, port)).await;
-        let socket = socket.map_err(|error| format!("cannot connect to {host}:{port}: {error}"))?;
-        let Some(tls) = tls else {
-            return http::send(socket, request)
-                .await
-                .map_err(|error| error.to_string());
-        };
-        let socket = tls.connect(host, socket).await.map_err(|why| {
-        format!("no TLS with {host}:{port}: {why}; the option ssl.truststore.location in sasl.jaas.config names a private authority")
-    })?;
-        http::send(socket, request)
-            .await
-            .map_err(|error| error.to_string())
+        request.send().await.map_err(|error| {
+            let error = error.without_url();
+            let causes = || std::iter::successors(Some(&error as &(dyn Error + 'static)), cause_of);
+            let last = causes().last().map(ToString::to_string).unwrap_or_default();
+            match causes().find_map(|it| reason::of_io(it.downcast_ref()?)) {
+                Some(why) => format!("no TLS with {host}:{port}: {why}; the option ssl.truststore.location in sasl.jaas.config names a private authority"),
+                None if causes().any(|it| it.to_string().starts_with("tunnel error")) => {
+                    format!("cannot connect to {host}:{port} through the proxy: {last}; check the variables HTTPS_PROXY and NO_PROXY")
+                }
+                None if error.is_connect() => format!("cannot connect to {host}:{port}: {last}"),
+                None => format!("the request to {host}:{port} has failed: {last}"),
+            }
+        })
     })
+}
+
+/// `io::Error::source` skips the error that it wraps.
+fn cause_of<'a>(error: &&'a (dyn Error + 'static)) -> Option<&'a (dyn Error + 'static)> {
+    match error
+        .downcast_ref::<io::Error>()
+        .and_then(io::Error::get_ref)
+    {
+        Some(inner) => Some(inner),
+        None => (*error).source(),
+    }
+}
+
+async fn body_of(mut response: Response) -> Result<Vec<u8>, String> {
+    let mut body = Vec::new();
+    while let Some(chunk) = response
+        .chunk()
+        .await
+        .map_err(|_| "the answer is incomplete")?
+    {
+        if body.len() + chunk.len() > SIZE {
+            return Err("the answer is larger than 1 MiB".into());
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body)
 }
 
 pub(crate) fn read_file(path: &str) -> Result<Vec<u8>, String> {

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use super::failure::Failure;
 use super::mechanism::Mechanism;
 use super::scram::Challenge;
+use super::source::Source;
 use crate::security::{Groups, Principal};
 use klamm_base::ids::TimestampMs;
 
@@ -22,6 +24,8 @@ pub enum Exchange {
 pub enum Step {
     /// The broker answers with a message, and waits for another one.
     Continue(Exchange, Vec<u8>),
+    /// Like `Continue` with [`Exchange::TokenRejected`]. The login has failed, even if the client sends nothing more.
+    Rejecting(Failure, Vec<u8>),
     /// The client is authenticated. The message is the last one, and can be empty.
     Done(Identity, Vec<u8>),
 }
@@ -33,18 +37,17 @@ pub struct Identity {
     pub groups: Arc<Groups>,
     /// When the token expires with which the client has logged in.
     pub expires_ms: Option<TimestampMs>,
-    /// Whether the client has used a delegation token. It cannot create other tokens then.
-    pub by_delegation_token: bool,
+    pub source: Source,
 }
 
 impl Identity {
     /// A user who has logged in with a password.
-    pub fn of(user: &str) -> Self {
+    pub fn of(user: &str, source: Source) -> Self {
         Self {
             principal: Principal::user(user),
             groups: Groups::none(),
             expires_ms: None,
-            by_delegation_token: false,
+            source,
         }
     }
 }

@@ -13,6 +13,8 @@ pub enum Failure {
     Credentials,
     /// A message for the client that reveals nothing.
     Told(String),
+    /// Why a token is rejected. The client does not learn that.
+    Token(String),
 }
 
 impl Failure {
@@ -21,10 +23,21 @@ impl Failure {
         Self::Told(format!("Authentication failed: {reason}"))
     }
 
+    /// For the audit log.
+    pub fn reason(&self, mechanism: Mechanism, is_again: bool) -> String {
+        match self {
+            Self::Token(why) => {
+                format!("Authentication failed: the token is rejected, because {why}")
+            }
+            _ => self.message(mechanism, is_again),
+        }
+    }
+
     /// Kafka's message for the client.
     pub fn message(&self, mechanism: Mechanism, is_again: bool) -> String {
         match self {
             Self::Told(message) => message.clone(),
+            Self::Token(_) => "Authentication failed: the token is invalid or has expired".into(),
             Self::Credentials if mechanism == Mechanism::Plain => {
                 "Authentication failed: Invalid username or password".into()
             }

@@ -23,6 +23,7 @@ mod mechanism;
 mod plain;
 mod scram;
 pub mod sign_on;
+mod source;
 
 pub use authentication::{Authentication, Surroundings};
 pub use credential::{
@@ -32,3 +33,4 @@ pub use delegation::{requester, sent_by, token_hmac};
 pub use exchange::{Exchange, Identity, Step};
 pub use failure::Failure;
 pub use mechanism::Mechanism;
+pub use source::{Source, Standing};

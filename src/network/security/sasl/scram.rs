@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::credential::{hash, hmac, is_same};
 use super::failure::{Failure, OTHER_USER};
+use super::source::Source;
 use klamm_base::base64;
 use klamm_base::metadata::access::{ScramCredential, ScramMechanism};
 
@@ -101,6 +102,11 @@ impl Challenge {
             first,
         };
         (challenge, message.into_bytes())
+    }
+
+    /// The credential that the proof is checked against.
+    pub fn source(&self) -> Source {
+        Source::Stored(self.mechanism, self.credential.clone())
     }
 
     /// Checks the proof in `c=…,r=NONCE[,extensions],p=PROOF`. Returns the last message, with which

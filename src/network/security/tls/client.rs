@@ -85,6 +85,11 @@ impl TlsClient {
         Self::with(config, Check::Nothing, Some(own))
     }
 
+    /// Accepts every server, and has no certificate. Only for questions that contain no secret.
+    pub fn unverified() -> Result<Self, String> {
+        Self::with(&TlsConfig::of_client(|_| None)?, Check::Nothing, None)
+    }
+
     fn with(config: &TlsConfig, check: Check, own: Option<&Identity>) -> Result<Self, String> {
         let provider = provider();
         let algorithms = provider.signature_verification_algorithms;

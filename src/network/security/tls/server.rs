@@ -19,6 +19,7 @@ use super::verifiers::OfClient;
 use super::{name, provider, store, versions};
 use crate::security::Principal;
 use klamm_base::config::def::tls::{ClientAuth, TlsConfig};
+use klamm_base::config::identity_sources::NO_TRUST_STORE;
 
 /// The TLS of one listener.
 pub struct ServerTls {
@@ -40,8 +41,6 @@ struct Loaded {
 struct Clients {
     trusted: Arc<Trusted>,
     is_required: bool,
-    /// Whether `trusted` is a trust store, and not the authorities of the system.
-    is_named: bool,
 }
 
 /// An attempt to load the files.
@@ -121,7 +120,6 @@ impl ServerTls {
             Some(Clients {
                 trusted: before.map(|one| one.trusted.clone()).unwrap_or_default(),
                 is_required: config.ssl_client_auth == ClientAuth::Required,
-                is_named: before.is_none_or(|one| one.is_named),
             })
         });
         let loaded = Loaded::new(config, own, clients)?;
@@ -162,10 +160,8 @@ impl ServerTls {
         if let Err(why) = loaded.own.check(Role::Server) {
             warnings.push(format!("clients reject the certificate, which {why}"));
         }
-        match &loaded.clients {
-            Some(clients) if clients.is_named => warnings.extend(clients.trusted.warnings(now_s)),
-            Some(_) => warnings.push("there is no trust store, so every authority of the system can sign certificates of clients; set ssl.truststore.location".into()),
-            None => {}
+        if let Some(clients) = &loaded.clients {
+            warnings.extend(clients.trusted.warnings(now_s));
         }
         warnings
     }
@@ -216,11 +212,13 @@ impl Clients {
         if config.ssl_client_auth == ClientAuth::None {
             return Ok(None);
         }
+        // `Trusted` would take the CAs of the system.
+        if config.lacks_trust_store() {
+            return Err(NO_TRUST_STORE.into());
+        }
         Ok(Some(Self {
             trusted: Trusted::of(config)?,
             is_required: config.ssl_client_auth == ClientAuth::Required,
-            is_named: config.ssl_truststore_location.is_some()
-                || config.ssl_truststore_certificates.is_some(),
         }))
     }
 }

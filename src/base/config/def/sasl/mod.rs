@@ -3,9 +3,15 @@
 pub mod jaas;
 
 use super::keys;
+use crate::config::check::{check_pairs, matches_name};
 use crate::config::value::Password;
+use crate::metadata::access::principals::USER;
 use crate::urls::{InvalidUrl, Url, web_url};
 
+pub const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
+pub const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
+pub const REQUIRED_CLAIMS: &str = "sasl.oauthbearer.required.claims";
+pub const WITHOUT_GROUPS: &str = "sasl.oauthbearer.users.without.groups";
 pub const GROUPS_CLAIM: &str = "sasl.oauthbearer.groups.claim.name";
 pub const USER_PREFIX: &str = "sasl.oauthbearer.user.prefix";
 
@@ -55,12 +61,17 @@ keys! {
         /// Longest pause after a failed attempt to read the public keys.
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms" = "10000" => sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms: i64 { millis }
 
-        /// Audiences, one of which a token must name in its claim `aud`. Without it, klamm accepts
-        /// only tokens without this claim.
+        /// Audiences, one of which a token must have in its claim `aud`. For a token without that claim,
+        /// `client_id` counts instead. Required for OAUTHBEARER.
         "sasl.oauthbearer.expected.audience" = "" => sasl_oauthbearer_expected_audience: Vec<String>
 
-        /// The issuer that a token must name in its claim `iss`.
+        /// The issuer that a token must have in its claim `iss`. Required for OAUTHBEARER.
         "sasl.oauthbearer.expected.issuer" = null => sasl_oauthbearer_expected_issuer: Option<String> { example("https://login.example.org") }
+
+        /// Claims that every token must have, as `NAME=VALUE`. If a name is repeated, one of its values is
+        /// enough. If the claim is a list, it must contain the value.
+        "sasl.oauthbearer.required.claims" = "" => sasl_oauthbearer_required_claims: Vec<String>
+            { form("NAME=VALUE pairs", check_pairs), example("hd=example.org") }
 
         /// Tolerated difference between the clocks of the issuer and this broker, in seconds.
         "sasl.oauthbearer.clock.skew.seconds" = "30" => sasl_oauthbearer_clock_skew_seconds: i32 { at_least(0) }
@@ -71,13 +82,17 @@ keys! {
         /// The claim with the name of the user.
         "sasl.oauthbearer.sub.claim.name" = "sub" => sasl_oauthbearer_sub_claim_name: String
 
-        /// Text that klamm puts before the user of each token. Without it, the provider's user `admin`
-        /// has the rights of the cluster's user `admin`. An empty value confirms that.
+        /// Prefix for the user name in each token. Required for OAUTHBEARER. With an empty value, the
+        /// provider's user `admin` is the cluster's user `admin`.
         "sasl.oauthbearer.user.prefix" = null => sasl_oauthbearer_user_prefix: Option<String> { example("sso:") }
 
         /// The claim with the [groups of the user](acls.md#rights-for-teams): a name, or a path such as
         /// `realm_access.roles`. Without it, no client has groups.
         "sasl.oauthbearer.groups.claim.name" = null => sasl_oauthbearer_groups_claim_name: Option<String> { example("groups") }
+
+        /// Users that are in no group if their token lacks the groups claim, such as service accounts: names as in
+        /// ACLs, or prefixes that end in `*`. For other such users, the deny ACLs of all groups apply.
+        "sasl.oauthbearer.users.without.groups" = "" => sasl_oauthbearer_users_without_groups: Vec<String> { example("sso:billing-app") }
 
         /// The token files that this node reads for [links](links.md#a-secured-source), as `file://` URLs. A user who can
         /// change links can send these files to any server.
@@ -100,15 +115,27 @@ impl SaslConfig {
         self.sasl_oauthbearer_user_prefix.as_deref().unwrap_or("")
     }
 
+    pub fn has_audience(&self, audience: &str) -> bool {
+        self.sasl_oauthbearer_expected_audience
+            .iter()
+            .any(|it| it == audience)
+    }
+
     pub fn groups_claim(&self) -> Option<&str> {
         let name = self.sasl_oauthbearer_groups_claim_name.as_deref();
         name.filter(|name| !name.is_empty())
     }
 
-    /// Whether a user of the provider could get the rights of a local user by its choice of a name.
-    /// Providers choose the claim `sub` themselves.
-    pub fn lacks_user_prefix(&self) -> bool {
-        self.sasl_oauthbearer_sub_claim_name != "sub" && self.sasl_oauthbearer_user_prefix.is_none()
+    /// Whether a login without a groups claim could hide groups of this user. `user` has the prefix.
+    pub fn may_have_groups(&self, user: &str) -> bool {
+        let is_listed =
+            |entry: &String| matches_name(entry.strip_prefix(USER).unwrap_or(entry), user);
+        self.groups_claim().is_some()
+            && user.starts_with(self.user_prefix())
+            && !self
+                .sasl_oauthbearer_users_without_groups
+                .iter()
+                .any(is_listed)
     }
 }
 

@@ -1,17 +1,20 @@
 //! Reads the groups in the claims of a token. Pure.
 //!
-//! Invariant: a token whose groups are not all known is rejected. A dropped group would lift its denials.
+//! Invariant: a token with an incomplete list of groups is rejected. A dropped group would lift its denials.
 
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
+use super::claim::{Found, elements_of, find};
 use crate::security::Groups;
 
 const GROUPS_MAX: usize = 1000;
+/// Each parent of a group takes memory.
+const DEPTH_MAX: usize = 32;
 
-/// The error is the reason to reject the token.
-pub(super) fn read(claims: &Map<String, Value>, name: &str) -> Result<Arc<Groups>, String> {
+/// `None` if the token lacks the claim. The error is the reason to reject the token.
+pub(super) fn read(claims: &Map<String, Value>, name: &str) -> Result<Option<Arc<Groups>>, String> {
     let malformed = || format!("its claim {name} is not a text or a list of texts");
     let value = match find(claims, name) {
         _ if is_elsewhere(claims, name) => {
@@ -19,14 +22,11 @@ pub(super) fn read(claims: &Map<String, Value>, name: &str) -> Result<Arc<Groups
                 "the provider has replaced its claim {name} with a reference, as Entra ID does above 200 groups; let it send only the groups that are assigned to the application"
             ));
         }
-        Found::Nothing => return Ok(Groups::none()),
+        Found::Nothing => return Ok(None),
         Found::NoObject => return Err(malformed()),
         Found::Value(value) => value,
     };
-    let listed = match value {
-        Value::Array(all) => &all[..],
-        one => std::slice::from_ref(one),
-    };
+    let listed = elements_of(value);
     if listed.len() > GROUPS_MAX {
         return Err(format!(
             "its claim {name} has {} groups, and klamm accepts {GROUPS_MAX}",
@@ -34,35 +34,13 @@ pub(super) fn read(claims: &Map<String, Value>, name: &str) -> Result<Arc<Groups
         ));
     }
     let names: Option<Vec<&str>> = listed.iter().map(Value::as_str).collect();
-    Ok(Groups::named(&names.ok_or_else(malformed)?))
-}
-
-enum Found<'a> {
-    Nothing,
-    /// The path leads through a value that has no fields.
-    NoObject,
-    Value(&'a Value),
-}
-
-/// The exact name comes first. Each part of a path can have dots itself, as the ids of clients do.
-fn find<'a>(object: &'a Map<String, Value>, path: &str) -> Found<'a> {
-    if let Some(value) = object.get(path) {
-        return Found::Value(value);
+    let names = names.ok_or_else(malformed)?;
+    if names.iter().any(|it| it.matches('/').count() > DEPTH_MAX) {
+        return Err(format!(
+            "a group in its claim {name} has more than {DEPTH_MAX} levels"
+        ));
     }
-    let mut found = Found::Nothing;
-    for (dot, _) in path.match_indices('.') {
-        let inner = match object.get(&path[..dot]) {
-            None => continue,
-            Some(Value::Object(inner)) => find(inner, &path[dot + 1..]),
-            Some(_) => Found::NoObject,
-        };
-        match inner {
-            Found::Value(_) => return inner,
-            Found::NoObject => found = inner,
-            Found::Nothing => {}
-        }
-    }
-    found
+    Ok(Some(Groups::named(&names)))
 }
 
 /// Whether the token only says where the claim can be fetched (OpenID Connect Core, 5.6.2).
@@ -82,7 +60,7 @@ mod tests {
     use super::*;
 
     fn groups(name: &str, claims: Value) -> Result<Vec<String>, String> {
-        let groups = read(claims.as_object().unwrap(), name)?;
+        let groups = read(claims.as_object().unwrap(), name)?.ok_or("missing")?;
         Ok(groups.names().map(str::to_owned).collect())
     }
 
@@ -92,7 +70,11 @@ mod tests {
         assert_eq!(groups("groups", list).unwrap(), ["/ops", "Ops", "ops"]);
         let text = json!({"groups": "CN=a b,OU=c"});
         assert_eq!(groups("groups", text).unwrap(), ["CN=a b,OU=c"]);
-        assert_eq!(groups("groups", json!({"roles": ["a"]})), Ok(vec![]));
+        assert_eq!(
+            groups("groups", json!({"roles": ["a"]})),
+            Err("missing".into())
+        );
+        assert_eq!(groups("groups", json!({"groups": []})), Ok(vec![]));
     }
 
     #[test]
@@ -104,7 +86,7 @@ mod tests {
             groups("resource_access.my.app.roles", client).unwrap(),
             ["r"]
         );
-        assert_eq!(groups("a.b", json!({"a": {}})), Ok(vec![]));
+        assert_eq!(groups("a.b", json!({"a": {}})), Err("missing".into()));
     }
 
     #[test]
@@ -114,6 +96,7 @@ mod tests {
             ("groups", json!({"groups": [["a"]]}), "list of texts"),
             ("groups", json!({"groups": {"a": true}}), "list of texts"),
             ("groups", json!({"groups": null}), "list of texts"),
+            ("groups", json!({"groups": "/".repeat(33)}), "32 levels"),
             ("a.b", json!({"a": ["b"]}), "list of texts"),
             ("groups", json!({"groups": vec!["a"; 1001]}), "1001 groups"),
             (

@@ -4,6 +4,7 @@
 //! Only signatures with public keys are accepted. A key set is no secret, so a token that is
 //! "signed" with a shared key, or not at all, proves nothing.
 
+pub(super) mod claim;
 mod groups;
 mod public_key;
 
@@ -15,8 +16,9 @@ use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
 use serde_json::{Map, Value};
 
 use self::public_key::PublicKey;
-use crate::security::Groups;
-use klamm_base::config::def::sasl::SaslConfig;
+use crate::security::{Groups, Principal};
+use klamm_base::config::check::pair_in;
+use klamm_base::config::def::sasl::{AUDIENCE, REQUIRED_CLAIMS, SaslConfig};
 use klamm_base::ids::TimestampMs;
 
 /// Accepted signatures.
@@ -48,6 +50,8 @@ pub struct KeySet {
 pub struct Claims {
     /// With `sasl.oauthbearer.user.prefix`.
     pub user: String,
+    /// The claim `sub`.
+    pub subject: Arc<str>,
     pub groups: Arc<Groups>,
     pub expires_ms: TimestampMs,
 }
@@ -92,6 +96,9 @@ impl KeySet {
         now_ms: TimestampMs,
     ) -> Result<Claims, InvalidToken> {
         let because = |reason: String| InvalidToken::Because(reason);
+        if let Some((_, why)) = rules.missing_for_tokens().next() {
+            return Err(because(why));
+        }
         let header = decode_header(token).map_err(|_| {
             because("it is no signed JWT, or its header has an algorithm or a `crit` that klamm does not support, such as none or ES512".into())
         })?;
@@ -126,28 +133,20 @@ fn explained(error: &Error) -> String {
     match error.kind() {
         ErrorKind::InvalidSignature => "its signature is wrong".into(),
         ErrorKind::InvalidIssuer => "its claim iss is not sasl.oauthbearer.expected.issuer".into(),
-        ErrorKind::InvalidAudience => {
-            "its claim aud is not in sasl.oauthbearer.expected.audience".into()
-        }
         ErrorKind::MissingRequiredClaim(name) => format!("it has no claim {name}"),
         _ => "it is malformed".into(),
     }
 }
 
-/// Signature, issuer and audience. Times are checked in [`claims`], because `jsonwebtoken` reads the
+/// Signature and issuer. Times are checked in [`claims`], because `jsonwebtoken` reads the
 /// clock.
 fn validation(algorithm: Algorithm, rules: &SaslConfig) -> Validation {
     let mut validation = Validation::new(algorithm);
-    validation.required_spec_claims.clear();
+    validation.set_required_spec_claims(&["iss"]);
     validation.validate_exp = false;
-    if let Some(issuer) = &rules.sasl_oauthbearer_expected_issuer {
-        validation.set_issuer(&[issuer]);
-        validation.required_spec_claims.insert("iss".into());
-    }
-    if !rules.sasl_oauthbearer_expected_audience.is_empty() {
-        validation.set_audience(&rules.sasl_oauthbearer_expected_audience);
-        validation.required_spec_claims.insert("aud".into());
-    }
+    validation.set_issuer(rules.sasl_oauthbearer_expected_issuer.as_slice());
+    // `check_recipient` checks it.
+    validation.validate_aud = false;
     validation
 }
 
@@ -188,14 +187,54 @@ fn claims(
             "its claim {scopes} is not a text or a list of texts"
         ));
     }
+    check_recipient(claims, rules)?;
+    let user = user(claims, rules)?;
+    let groups = rules.groups_claim().map(|name| groups::read(claims, name));
+    let groups = match groups.transpose()?.flatten() {
+        Some(groups) => groups,
+        // A user can often remove the claim, by asking for fewer scopes.
+        None if rules.may_have_groups(&user) => Groups::unknown(),
+        None => Groups::none(),
+    };
     Ok(Claims {
-        user: user(claims, rules)?,
-        groups: match rules.groups_claim() {
-            Some(name) => groups::read(claims, name)?,
-            None => Groups::none(),
-        },
+        user,
+        subject: claims
+            .get("sub")
+            .and_then(Value::as_str)
+            .unwrap_or("")
+            .into(),
+        groups,
         expires_ms,
     })
+}
+
+/// Whether the token is meant for this cluster: its audience, and the required claims.
+fn check_recipient(claims: &Map<String, Value>, rules: &SaslConfig) -> Result<(), String> {
+    // The access tokens of Amazon Cognito have no `aud`.
+    let name = if claims.contains_key("aud") || !claims.contains_key("client_id") {
+        "aud"
+    } else {
+        "client_id"
+    };
+    let mut audiences = rules.sasl_oauthbearer_expected_audience.iter();
+    if !audiences.any(|it| claim::has_value(claims, name, it)) {
+        return Err(format!("its claim {name} is not in {AUDIENCE}"));
+    }
+    let required = || {
+        rules
+            .sasl_oauthbearer_required_claims
+            .iter()
+            .filter_map(|it| pair_in(it))
+    };
+    let is_met = |name: &&str| {
+        required().any(|(other, value)| other == *name && claim::has_value(claims, name, value))
+    };
+    match required().map(|(name, _)| name).find(|name| !is_met(name)) {
+        Some(name) => Err(format!(
+            "its claim {name} is missing, or has no value from {REQUIRED_CLAIMS}"
+        )),
+        None => Ok(()),
+    }
 }
 
 fn user(claims: &Map<String, Value>, rules: &SaslConfig) -> Result<String, String> {
@@ -206,14 +245,22 @@ fn user(claims: &Map<String, Value>, rules: &SaslConfig) -> Result<String, Strin
         .unwrap_or("")
         .trim();
     if name.is_empty() {
-        return Err(format!("it has no user in its claim {claim}"));
+        return Err(format!(
+            "it has no user in its claim {claim}, which sasl.oauthbearer.sub.claim.name names"
+        ));
     }
     // Many providers let their users enter any address. Cognito sends the flag as a text.
     let is_unverified = |flag: &Value| *flag == false || *flag == "false";
     if claim == "email" && claims.get("email_verified").is_some_and(is_unverified) {
         return Err("the provider has not verified the address in its claim email".into());
     }
-    Ok([rules.user_prefix(), name].concat())
+    let user = [rules.user_prefix(), name].concat();
+    if user == Principal::anonymous().name() {
+        return Err(format!(
+            "{user} is the user of clients without authentication"
+        ));
+    }
+    Ok(user)
 }
 
 #[cfg(test)]

@@ -53,12 +53,15 @@ fn set(keys: &[Value]) -> KeySet {
 
 fn rules(change: impl FnOnce(&mut SaslConfig)) -> SaslConfig {
     let mut rules = BrokerConfig::default().sasl;
+    rules.sasl_oauthbearer_expected_issuer = Some("me".into());
+    rules.sasl_oauthbearer_expected_audience = vec!["us".into()];
+    rules.sasl_oauthbearer_user_prefix = Some(String::new());
     change(&mut rules);
     rules
 }
 
 fn alice() -> Value {
-    json!({ "sub": "alice", "iat": NOW - 10, "exp": NOW + 60 })
+    json!({ "sub": "alice", "iss": "me", "aud": "us", "iat": NOW - 10, "exp": NOW + 60 })
 }
 
 #[test]
@@ -70,6 +73,7 @@ fn signed_tokens_name_the_user_and_their_end() {
             let claims = keys.check(&issuer.sign(id, &alice()), &rules(|_| ()), NOW_MS);
             let expected = Claims {
                 user: "alice".into(),
+                subject: "alice".into(),
                 groups: Groups::none(),
                 expires_ms: NOW_MS + 60_000,
             };
@@ -221,7 +225,9 @@ fn claims_must_follow_the_configuration() {
         (json!({ "scope": ["a", "b"] }), true),
         (json!({ "scope": { "a": 1 } }), false),
         (json!({ "aud": "klamm" }), false),
-        (json!({ "iss": "anybody" }), true),
+        (json!({ "iss": "anybody" }), false),
+        (json!({ "sub": "ANONYMOUS" }), false),
+        (json!({ "aud": "other", "client_id": "us" }), false),
     ] {
         assert_eq!(is_valid(&change, &default), expected, "{change}");
     }
@@ -243,6 +249,75 @@ fn claims_must_follow_the_configuration() {
             "wrong {missing}"
         );
     }
+}
+
+fn checked(change: Value, rules: &SaslConfig) -> Result<Claims, String> {
+    let mut all = alice().as_object().unwrap().clone();
+    all.extend(change.as_object().unwrap().clone());
+    all.retain(|_, value| !value.is_null());
+    claims(&all, rules, NOW_MS)
+}
+
+#[test]
+fn no_token_is_accepted_without_an_issuer_an_audience_and_a_prefix() {
+    let issuer = Issuer::new(Algorithm::ES256);
+    let (keys, token) = (set(&[issuer.public_key("a")]), issuer.sign(None, &alice()));
+    for incomplete in [
+        rules(|it| it.sasl_oauthbearer_expected_issuer = None),
+        rules(|it| it.sasl_oauthbearer_expected_audience.clear()),
+        rules(|it| it.sasl_oauthbearer_user_prefix = None),
+    ] {
+        assert!(keys.check(&token, &incomplete, NOW_MS).is_err());
+    }
+}
+
+#[test]
+fn client_id_counts_for_a_token_without_an_audience() {
+    let is_valid =
+        |id: Value| checked(json!({"aud": null, "client_id": id}), &rules(|_| ())).is_ok();
+    assert!(is_valid(json!("us")) && !is_valid(json!("other")) && !is_valid(json!(null)));
+}
+
+#[test]
+fn each_required_claim_needs_one_of_its_values() {
+    let required = ["hd=a.example", "hd=b.example", "account.active=true"];
+    let rules = rules(|it| it.sasl_oauthbearer_required_claims = required.map(String::from).into());
+    for (hd, active, expected) in [
+        (json!("b.example"), json!(true), true),
+        (json!(["c.example", "a.example"]), json!("true"), true),
+        (json!("c.example"), json!(true), false),
+        (json!(null), json!(true), false),
+        (json!("a.example"), json!(false), false),
+    ] {
+        let change = json!({"hd": hd, "account": {"active": active}});
+        assert_eq!(
+            checked(change.clone(), &rules).is_ok(),
+            expected,
+            "{change}"
+        );
+    }
+}
+
+#[test]
+fn groups_are_unknown_without_their_claim_unless_the_user_is_listed() {
+    let rules = rules(|it| {
+        it.sasl_oauthbearer_user_prefix = Some("sso:".into());
+        it.sasl_oauthbearer_groups_claim_name = Some("groups".into());
+        it.sasl_oauthbearer_users_without_groups = vec!["sso:app-*".into(), "User:sso:job".into()];
+    });
+    let groups = |change: Value| checked(change, &rules).unwrap().groups;
+    assert_eq!(groups(json!({})), Groups::unknown());
+    for change in [
+        json!({"groups": []}),
+        json!({"sub": "app-1"}),
+        json!({"sub": "job"}),
+    ] {
+        assert_eq!(groups(change), Groups::none());
+    }
+    assert_eq!(
+        groups(json!({"sub": "job", "groups": ["a"]})),
+        Groups::named(&["a"])
+    );
 }
 
 proptest! {

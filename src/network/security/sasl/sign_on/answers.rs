@@ -8,38 +8,55 @@ use serde_json::Value;
 use super::messages::Refusal::{self, Rejected, Unavailable};
 use super::messages::{Device, Step};
 use crate::security::sasl::download::{error_code, seconds_in};
-use klamm_base::config::sign_on::{
-    AUDIENCE, CLIENT_ID, CLIENT_SECRET, ISSUER, REDIRECT_URL, SCOPES, SignOnConfig,
-};
+use crate::security::sasl::jwt::claim::elements_of;
+use klamm_base::config::def::sasl::{AUDIENCE, ISSUER};
+use klamm_base::config::sign_on::{OidcClient, REDIRECT_URL, SCOPES, SignOnConfig};
 use klamm_base::ids::TimestampMs;
 use klamm_base::urls::is_protected_url;
 use klamm_base::words::duration;
 
-pub(super) fn refusal(step: &Step, status: StatusCode, answer: &Value) -> Refusal {
-    let code = error_code(answer).unwrap_or("");
-    let of_config = |advice: &str| Unavailable(format!("the provider answers {code}; {advice}"));
-    match (code, step) {
-        ("access_denied", _) => Rejected("the login was denied at the provider".into()),
-        ("expired_token", _) => Rejected("the code has expired".into()),
-        ("invalid_grant", Step::Renew { .. }) => {
-            Rejected("the session at the provider has ended".into())
+/// Providers have codes of their own, so every code that blames neither the client nor an outage ends the login.
+pub(super) fn refusal(
+    step: &Step,
+    client: OidcClient<'_>,
+    status: StatusCode,
+    answer: &Value,
+) -> Refusal {
+    let (code, [id, secret]) = (error_code(answer).unwrap_or(""), client.keys);
+    let is_outage = status.is_server_error()
+        || status == StatusCode::TOO_MANY_REQUESTS
+        || matches!(code, "temporarily_unavailable" | "server_error");
+    let of_config = |advice: &str| {
+        let reason = format!("the provider answers {code}; {advice}");
+        // A command would repeat its poll until the code expires.
+        if matches!(step, Step::Poll { .. }) {
+            Rejected(reason)
+        } else {
+            Unavailable(reason)
         }
-        ("invalid_grant", Step::Redeem { .. }) => Rejected(format!(
-            "the provider rejects the code: it has expired, or the nodes differ in {REDIRECT_URL}"
-        )),
-        ("invalid_grant", _) => Rejected("the provider rejects the code".into()),
-        ("invalid_scope", _) => of_config(&format!("check {SCOPES}")),
+    };
+    match (code, step) {
+        ("", _) => Unavailable(format!("the provider answers {status}")),
+        _ if is_outage => Unavailable(format!("the provider answers {status} ({code})")),
         (
             "unauthorized_client" | "unsupported_grant_type" | "invalid_request",
             Step::StartDevice | Step::Poll { .. },
         ) => of_config(&format!(
-            "allow the device flow for the client {CLIENT_ID}, and check {CLIENT_SECRET}"
+            "allow the device flow for the client in {id}, and check {secret}"
         )),
         ("invalid_client" | "unauthorized_client", _) => {
-            of_config(&format!("check {CLIENT_ID} and {CLIENT_SECRET}"))
+            of_config(&format!("check {id} and {secret}"))
         }
-        ("", _) => Unavailable(format!("the provider answers {status}")),
-        _ => Unavailable(format!("the provider answers {status} ({code})")),
+        (_, Step::Renew { .. }) => {
+            Rejected(format!("the session at the provider has ended ({code})"))
+        }
+        ("invalid_scope", _) => of_config(&format!("check {SCOPES}")),
+        ("access_denied", _) => Rejected("the login was denied at the provider".into()),
+        ("expired_token", _) => Rejected("the code has expired".into()),
+        ("invalid_grant", Step::Redeem { .. }) => Rejected(format!(
+            "the provider rejects the code: it has expired, or the nodes differ in {REDIRECT_URL}"
+        )),
+        _ => Rejected(format!("the provider answers {code}")),
     }
 }
 
@@ -72,7 +89,7 @@ pub(super) fn device(answer: &Value, verifier: String) -> Result<Device, Refusal
 pub(super) fn check_id_token(
     claims: &Value,
     nonce: Option<&str>,
-    config: &SignOnConfig<'_>,
+    (config, client): (&SignOnConfig<'_>, OidcClient<'_>),
     now_ms: TimestampMs,
 ) -> Result<i64, String> {
     if claims["iss"] != config.issuer {
@@ -81,24 +98,15 @@ pub(super) fn check_id_token(
             claims["iss"], config.issuer
         ));
     }
-    let audience = &claims["aud"];
-    let audiences = audience
-        .as_array()
-        .map_or(std::slice::from_ref(audience), Vec::as_slice);
-    if !audiences.iter().any(|it| it == config.client_id) {
+    let (audience, [key, _]) = (&claims["aud"], client.keys);
+    if !elements_of(audience).iter().any(|it| it == client.id) {
         return Err(format!(
-            "the token is for {audience}, but {CLIENT_ID} and {AUDIENCE} have {:?}",
-            config.client_id
+            "the token is for {audience}, but {key} and {AUDIENCE} have {:?}",
+            client.id
         ));
     }
-    if claims
-        .get("azp")
-        .is_some_and(|party| party != config.client_id)
-    {
-        return Err(format!(
-            "the token was issued to {}, and not to {CLIENT_ID}",
-            claims["azp"]
-        ));
+    if let Some(party) = claims.get("azp").filter(|party| *party != client.id) {
+        return Err(format!("the token was issued to {party}, and not to {key}"));
     }
     if nonce.is_some_and(|nonce| claims["nonce"] != nonce) {
         return Err("the token belongs to another login".into());
@@ -129,7 +137,13 @@ mod tests {
 
     use super::*;
     use klamm_base::config::BrokerConfig;
+    use klamm_base::config::sign_on::{CLIENT_ID, CLIENT_SECRET};
 
+    const CLIENT: OidcClient<'_> = OidcClient {
+        id: "klamm",
+        secret: None,
+        keys: [CLIENT_ID, CLIENT_SECRET],
+    };
     const NOW: i64 = 1_000_000;
 
     fn checked(change: Value) -> Result<i64, String> {
@@ -141,13 +155,14 @@ mod tests {
             .extend(change.as_object().unwrap().clone());
         let config = SignOnConfig {
             issuer: "me",
-            client_id: "klamm",
-            client_secret: None,
+            console: CLIENT,
+            device: CLIENT,
+            parameters: &[],
             redirect_url: None,
             scopes: &[],
             tokens: &BrokerConfig::default().sasl,
         };
-        check_id_token(&claims, Some("n"), &config, NOW * 1000)
+        check_id_token(&claims, Some("n"), (&config, CLIENT), NOW * 1000)
     }
 
     #[test]
@@ -186,14 +201,21 @@ mod tests {
     }
 
     #[test]
-    fn only_the_end_of_a_session_ends_a_login() {
+    fn every_refusal_ends_a_login_unless_it_blames_the_client_or_an_outage() {
         let step = Step::Renew {
             refresh_token: "hunter2".into(),
+            is_device: false,
         };
-        let of = |answer: Value| refusal(&step, StatusCode::BAD_REQUEST, &answer);
-        assert!(matches!(of(json!({"error": "invalid_grant"})), Rejected(_)));
+        let of = |answer: Value| refusal(&step, CLIENT, StatusCode::BAD_REQUEST, &answer);
+        for code in ["invalid_grant", "interaction_required", "invalid_request"] {
+            assert!(
+                matches!(of(json!({ "error": code })), Rejected(_)),
+                "{code}"
+            );
+        }
         for answer in [
             json!({"error": "invalid_client"}),
+            json!({"error": "temporarily_unavailable"}),
             json!({"error": "No hunter2", "error_description": "hunter2"}),
             json!(null),
         ] {

@@ -24,7 +24,27 @@ pub enum Step {
     },
     Renew {
         refresh_token: String,
+        /// Whether the login is from the device flow.
+        #[serde(default)]
+        is_device: bool,
     },
+    /// Revokes the refresh token at the provider (RFC 7009).
+    LogOut {
+        refresh_token: String,
+        #[serde(default)]
+        is_device: bool,
+    },
+}
+
+impl Step {
+    /// Whether it belongs to the client for `klamm login`.
+    pub(super) fn is_device(&self) -> bool {
+        match self {
+            Self::StartBrowser | Self::Redeem { .. } => false,
+            Self::StartDevice | Self::Poll { .. } => true,
+            Self::Renew { is_device, .. } | Self::LogOut { is_device, .. } => *is_device,
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -42,6 +62,10 @@ pub enum Outcome {
         is_too_fast: bool,
     },
     LoggedIn(Tokens),
+    LoggedOut {
+        /// False if the provider has no endpoint for revocations.
+        is_revoked: bool,
+    },
     /// The provider has renewed the login, but this node cannot accept the ID token now. The old refresh token is spent.
     Deferred {
         refresh_token: String,

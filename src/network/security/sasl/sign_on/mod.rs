@@ -7,6 +7,7 @@
 
 mod answers;
 pub mod messages;
+mod parameters;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -23,11 +24,12 @@ use uuid::Uuid;
 
 use self::messages::Refusal::{self, Rejected, Unavailable};
 use self::messages::{Outcome, Step, Tokens};
+use self::parameters::Parameters;
 use super::authentication::{Authentication, Surroundings};
 use super::discovery::Endpoints;
 use super::download::{Origin, error_code, post_form, query_of, url_encoded};
 use klamm_base::base64;
-use klamm_base::config::sign_on::{CLIENT_ID, REDIRECT_URL, SignOnConfig};
+use klamm_base::config::sign_on::{CLIENT_ID, OidcClient, REDIRECT_URL, SignOnConfig};
 use klamm_base::time::Mono;
 use klamm_base::urls::{Url, web_url};
 
@@ -81,6 +83,11 @@ impl SignOn {
             let flow = Flow {
                 provider: &provider,
                 config,
+                client: if step.is_device() {
+                    config.device
+                } else {
+                    config.console
+                },
                 step,
                 authentication,
                 at,
@@ -128,6 +135,7 @@ impl SignOn {
 struct Flow<'a> {
     provider: &'a Provider,
     config: SignOnConfig<'a>,
+    client: OidcClient<'a>,
     step: &'a Step,
     authentication: &'a Authentication,
     at: &'a Surroundings,
@@ -162,7 +170,8 @@ impl Flow<'_> {
                 ];
                 self.tokens(&form, None).await
             }
-            Step::Renew { refresh_token } => {
+            Step::LogOut { refresh_token, .. } => self.log_out(refresh_token).await,
+            Step::Renew { refresh_token, .. } => {
                 let form = [
                     ("grant_type", "refresh_token"),
                     ("refresh_token", refresh_token),
@@ -177,34 +186,35 @@ impl Flow<'_> {
         self.config.redirect_url.ok_or_else(missing)
     }
 
-    fn scope(&self) -> String {
-        let others = self
-            .config
-            .scopes
-            .iter()
-            .map(String::as_str)
-            .filter(|it| *it != "openid");
-        Vec::from_iter(["openid"].into_iter().chain(others)).join(" ")
+    fn parameters(&self) -> Parameters<'_> {
+        let lacks_offline_scope = self.provider.endpoints.lacks_offline_scope;
+        Parameters::new(
+            self.config.scopes,
+            self.config.parameters,
+            lacks_offline_scope,
+        )
     }
 
     async fn start_browser(&self) -> Result<Outcome, Refusal> {
         let [state, nonce, verifier] = [(); 3].map(|()| random_text());
-        let query = query_of(&[
+        let (parameters, challenge) = (self.parameters(), challenge(&verifier));
+        let mut query = parameters.of_browser();
+        query.extend([
             ("response_type", "code"),
-            ("client_id", self.config.client_id),
+            ("client_id", self.client.id),
             ("redirect_uri", self.redirect_url()?),
-            ("scope", &self.scope()),
             ("state", &state),
             ("nonce", &nonce),
-            ("code_challenge", &challenge(&verifier)),
+            ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
         ]);
         let endpoint = &self.provider.endpoints.authorization;
-        let url = format!(
-            "{endpoint}{}{query}",
-            if endpoint.contains('?') { '&' } else { '?' }
-        );
-        self.check_redirect_url(&url).await?;
+        let separator = if endpoint.contains('?') { '&' } else { '?' };
+        let url_with = |query: &[(&str, &str)]| format!("{endpoint}{separator}{}", query_of(query));
+        let url = url_with(&query);
+        query.retain(|(name, _)| *name != "prompt");
+        query.push(("prompt", "none"));
+        self.check_redirect_url(&url_with(&query)).await?;
         Ok(Outcome::Browser {
             url,
             state,
@@ -214,17 +224,17 @@ impl Flow<'_> {
     }
 
     /// A provider never sends a browser back to an unknown address, so the console could not explain that error.
-    async fn check_redirect_url(&self, url: &str) -> Result<(), Refusal> {
+    async fn check_redirect_url(&self, probe: &str) -> Result<(), Refusal> {
         if self.provider.knows_redirect_url.load(Relaxed) {
             return Ok(());
         }
-        let probe = endpoint_of(&format!("{url}&prompt=none"))?;
+        let probe = endpoint_of(probe)?;
         // The browser may reach an endpoint that this node does not.
         let answer = timeout(TIMEOUT / 5, self.provider.origin.get(&probe)).await;
         if matches!(answer, Ok(Ok(response)) if response.status() == StatusCode::BAD_REQUEST) {
             return Err(Unavailable(format!(
                 "the provider does not know the client {:?} with the redirect address {}; register it there, or correct {CLIENT_ID} and {REDIRECT_URL}",
-                self.config.client_id,
+                self.client.id,
                 self.redirect_url()?
             )));
         }
@@ -243,16 +253,33 @@ impl Flow<'_> {
             .ok_or_else(missing)?;
         // Keycloak requires PKCE in this flow, too, if the client has it. Other providers ignore it.
         let verifier = random_text();
-        let form = [
-            ("scope", &*self.scope()),
-            ("code_challenge", &challenge(&verifier)),
+        let (parameters, challenge) = (self.parameters(), challenge(&verifier));
+        let mut form = parameters.of_device();
+        form.extend([
+            ("code_challenge", &*challenge),
             ("code_challenge_method", "S256"),
-        ];
+        ]);
         let (status, answer) = self.post(endpoint, &form).await?;
         if !status.is_success() {
-            return Err(answers::refusal(self.step, status, &answer));
+            return Err(answers::refusal(self.step, self.client, status, &answer));
         }
         answers::device(&answer, verifier).map(Outcome::Device)
+    }
+
+    async fn log_out(&self, refresh_token: &str) -> Result<Outcome, Refusal> {
+        let Some(endpoint) = &self.provider.endpoints.revocation else {
+            return Ok(Outcome::LoggedOut { is_revoked: false });
+        };
+        let form = [
+            ("token", refresh_token),
+            ("token_type_hint", "refresh_token"),
+        ];
+        let (status, answer) = self.post(endpoint, &form).await?;
+        // Google answers so for a token that has already ended.
+        if !status.is_success() && error_code(&answer) != Some("invalid_token") {
+            return Err(answers::refusal(self.step, self.client, status, &answer));
+        }
+        Ok(Outcome::LoggedOut { is_revoked: true })
     }
 
     async fn tokens(&self, form: &[(&str, &str)], nonce: Option<&str>) -> Result<Outcome, Refusal> {
@@ -265,7 +292,7 @@ impl Flow<'_> {
                 return Ok(Outcome::Pending { is_too_fast: true });
             }
             (_, None) if status.is_success() => {}
-            _ => return Err(answers::refusal(self.step, status, &answer)),
+            _ => return Err(answers::refusal(self.step, self.client, status, &answer)),
         }
         let id_token = answer["id_token"].as_str();
         let id_token =
@@ -273,7 +300,7 @@ impl Flow<'_> {
         let is_renewal = matches!(self.step, Step::Renew { .. });
         // Without a new refresh token, the old one stays valid (RFC 6749, section 6).
         let refresh_token = match (answer["refresh_token"].as_str(), self.step) {
-            (None, Step::Renew { refresh_token }) => Some(refresh_token.clone()),
+            (None, Step::Renew { refresh_token, .. }) => Some(refresh_token.clone()),
             (new, _) => new.map(str::to_owned),
         };
         match (self.check(id_token, nonce).await, refresh_token) {
@@ -296,36 +323,49 @@ impl Flow<'_> {
         let invalid = |why: &str| format!("this node rejects the provider's token: {why}");
         let claims: Value =
             insecure_decode_claims(id_token).map_err(|_| invalid("it is no signed JWT"))?;
-        let lifetime_ms =
-            answers::check_id_token(&claims, nonce, &self.config, self.at.clock.wall_ms())?;
+        let lifetime_ms = answers::check_id_token(
+            &claims,
+            nonce,
+            (&self.config, self.client),
+            self.at.clock.wall_ms(),
+        )?;
         let verified = self.authentication.check_token(id_token, self.at).await;
         verified.map(|_| lifetime_ms).map_err(|why| invalid(&why))
     }
 
-    /// Adds the id and the secret of the client.
     async fn post(&self, url: &str, form: &[(&str, &str)]) -> Result<(StatusCode, Value), Refusal> {
-        let SignOnConfig {
-            client_id,
-            client_secret,
-            ..
-        } = self.config;
+        let (status, answer) = self.post_with(self.client.secret, url, form).await?;
+        // For Entra ID, one client is confidential in the browser, and public in the device flow.
+        if self.step.is_device()
+            && self.client.secret.is_some()
+            && error_code(&answer) == Some("invalid_client")
+        {
+            return self.post_with(None, url, form).await;
+        }
+        Ok((status, answer))
+    }
+
+    /// Adds the id of the client, and this secret.
+    async fn post_with(
+        &self,
+        secret: Option<&str>,
+        url: &str,
+        form: &[(&str, &str)],
+    ) -> Result<(StatusCode, Value), Refusal> {
+        let (endpoints, id) = (&self.provider.endpoints, self.client.id);
+        // Some device endpoints read only the form. Other endpoints may insist on the header, which is the default.
+        let prefers_form = matches!(self.step, Step::StartDevice);
+        let is_in_form =
+            endpoints.takes_secret_in_form && (prefers_form || !endpoints.takes_secret_in_header);
         let (mut form, mut login) = (form.to_vec(), None);
-        match client_secret {
-            Some(secret) if self.provider.endpoints.wants_secret_in_form => {
-                form.push(("client_secret", secret))
-            }
-            Some(secret) => {
-                login = Some(format!(
-                    "{}:{}",
-                    url_encoded(client_id),
-                    url_encoded(secret)
-                ))
-            }
+        match secret {
+            Some(secret) if is_in_form => form.push(("client_secret", secret)),
+            Some(secret) => login = Some(format!("{}:{}", url_encoded(id), url_encoded(secret))),
             None => {}
         }
-        // Some token endpoints reject an id in both places, and some device endpoints read only the form.
-        if login.is_none() || matches!(self.step, Step::StartDevice) {
-            form.push(("client_id", client_id));
+        // Some token endpoints reject an id in both places.
+        if login.is_none() || prefers_form {
+            form.push(("client_id", id));
         }
         let url = endpoint_of(url)?;
         let tls = self
