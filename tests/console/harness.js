@@ -1,6 +1,8 @@
 // Runs tests in a browser, and fails them on any error or policy violation there.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:net";
 import { after, test } from "node:test";
 import { chromium } from "playwright-core";
 import { Broker } from "./broker.js";
@@ -128,4 +130,12 @@ export function withNode(body, settings) {
       await own.stop();
     }
   };
+}
+
+export async function freePort() {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address();
+  await new Promise((resolve) => server.close(resolve));
+  return port;
 }

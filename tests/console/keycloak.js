@@ -4,21 +4,17 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { rmSync } from "node:fs";
-import { createServer } from "node:net";
 import { join } from "node:path";
-
-async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  await new Promise((resolve) => server.close(resolve));
-  return port;
-}
+import { freePort } from "./harness.js";
 
 export class Keycloak {
   secret = "the secret:of +klamm%";
+  settings = [];
+  revokes = true;
   #base;
   #process;
+
+  group = (name) => `/${name}`;
 
   async start(redirectUrl) {
     const [home, port] = [process.env.KEYCLOAK, await freePort()];
@@ -43,7 +39,7 @@ export class Keycloak {
   }
 
   #client(redirectUrl) {
-    const config = { "claim.name": "groups", "full.path": "false", "id.token.claim": "true" };
+    const config = { "claim.name": "groups", "full.path": "true", "id.token.claim": "true" };
     return {
       clientId: "klamm",
       secret: this.secret,

@@ -1,4 +1,4 @@
-// An identity provider on loopback: npm's oidc-provider. `keycloak.js` has the same methods.
+// An identity provider on loopback: npm's oidc-provider. `keycloak.js` and `dex.js` have the same methods.
 
 import { generateKeyPairSync } from "node:crypto";
 import { once } from "node:events";
@@ -12,9 +12,16 @@ const form = (ctx, fields) => page(ctx, `${fields}<button form="${fields.match(/
 
 export class OidcProvider {
   secret = "the secret:of +klamm%";
+  /** The configs that only this provider needs. */
+  settings = [];
+  /** Whether it has an endpoint that revokes tokens. */
+  revokes = true;
   #groups = new Map();
   #lifetime = 300;
   #server = createServer();
+
+  /** The name of a group in a token. */
+  group = (name) => name;
 
   async start(redirectUrl) {
     await once(this.#server.listen(0, "127.0.0.1"), "listening");
@@ -45,6 +52,7 @@ export class OidcProvider {
       renderError: (ctx, out) => void page(ctx, out.error),
       features: {
         devInteractions: { enabled: false },
+        revocation: { enabled: true },
         deviceFlow: {
           enabled: true,
           userCodeInputSource: (ctx, fields) => void form(ctx, fields),

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { after } from "node:test";
 import { Broker } from "./broker.js";
+import { Dex } from "./dex.js";
 import { eventually, range, scenario } from "./harness.js";
 import { Keycloak } from "./keycloak.js";
 import { OidcProvider } from "./provider.js";
@@ -15,7 +16,7 @@ import { OidcProvider } from "./provider.js";
 const ADMIN = "--user admin --mechanism PLAIN";
 const BUTTON = "Log in with your company account";
 
-const provider = process.env.KEYCLOAK ? new Keycloak() : new OidcProvider();
+const provider = process.env.KEYCLOAK ? new Keycloak() : process.env.DEX ? new Dex() : new OidcProvider();
 const nodes = range(3).map(() => new Broker());
 /** The steps that the pages have sent, each with its answer. */
 const steps = [];
@@ -59,6 +60,7 @@ const settings = () => [
   "console.oidc.client.id=klamm",
   `console.oidc.client.secret=${provider.secret}`,
   `console.oidc.redirect.url=${url}`,
+  ...provider.settings,
 ];
 
 async function start() {
@@ -70,7 +72,7 @@ async function start() {
   const admin = (line) => nodes[0].shell(`${line} ${ADMIN}`);
   await eventually(() => admin("klamm topic create payments-eu salaries --replication-factor 3 --if-not-exists"));
   admin("echo invoice | klamm produce payments-eu");
-  admin("klamm acl allow Group:payments read,write 'payments-*' --subject 'payments-*'");
+  admin(`klamm acl allow Group:${provider.group("payments")} read,write 'payments-*' --subject 'payments-*'`);
   await eventually(() => assert.match(nodes.map((it) => it.said).join(), /any one may fail/));
 }
 
@@ -98,6 +100,13 @@ async function logIn(first, name, groups, view = "topics") {
   await provider.logIn(user.page, name);
   await user.sees(`sso:${name}`);
   return user;
+}
+
+/** Runs in a page, as if its token had expired while the machine slept. */
+function expire() {
+  const key = `klamm.login:${location.pathname}`;
+  const login = JSON.parse(sessionStorage.getItem(key));
+  if (login) sessionStorage.setItem(key, JSON.stringify({ ...login, renewAt: 0, expiresAt: 0 }));
 }
 
 /** Logs the profile `name` in, at the first node. */
@@ -191,6 +200,24 @@ signOn("a removed member loses its rights, in the console and in a running comma
   await provider.setLifetime(300);
 });
 
+signOn("logging out revokes the login at the provider", async (first) => {
+  const renew = (refresh_token) => nodes[0].http("POST", "console/api/sign-on", { step: "renew", refresh_token });
+  const user = await logIn(first, "grace", ["payments"]);
+  const ofConsole = steps.at(-1).refresh_token;
+  await user.click("Log out");
+  await user.sees(BUTTON);
+  await eventually(() => assert.equal(count("log_out"), 1));
+  assert.equal(steps.at(-1).is_revoked, provider.revokes);
+
+  await first.page.context().clearCookies();
+  const run = await logInCommand(first, "heidi", ["payments"]);
+  const ofCommand = JSON.parse(await run("jq .refresh_token .config/klamm/heidi.tokens"));
+  assert.equal(/cannot revoke tokens/.test(await run("klamm logout LOGIN 2>&1")), !provider.revokes);
+  await assert.rejects(run("klamm whoami LOGIN"), /run 'klamm login --profile heidi'/);
+  for (const token of [ofConsole, ofCommand])
+    await (provider.revokes ? assert.rejects(renew(token), /invalid_grant/) : renew(token));
+});
+
 signOn("three tabs and a command survive ten renewals and a killed node", async (first) => {
   const tabs = [await logIn(first, "dave", ["payments"]), await first.newTab(), await first.newTab()];
   for (const tab of tabs.slice(1)) await tab.open("topics", url);
@@ -201,12 +228,7 @@ signOn("three tabs and a command survive ten renewals and a killed node", async 
   const tokens = ".config/klamm/erin.tokens";
   const [logins, renewals] = [count("redeem"), count("renew")];
 
-  /** As if the token had expired while the machine slept. It runs before the page, so that all tabs want to renew at once. */
-  const expire = () => {
-    const key = `klamm.login:${location.pathname}`;
-    const login = JSON.parse(sessionStorage.getItem(key));
-    if (login) sessionStorage.setItem(key, JSON.stringify({ ...login, renewAt: 0, expiresAt: 0 }));
-  };
+  // It runs before the page, so that all tabs want to renew at once.
   for (const tab of tabs) await tab.page.addInitScript(expire);
   for (const round of range(10)) {
     if (round === 5) await nodes[0].kill();
@@ -231,7 +253,11 @@ signOn("passwords and valid tokens work while the provider is down, and no log h
   await provider.stop();
   await user.page.reload();
   await user.sees("payments-eu");
-  await user.click("Log out");
+  user.expected.push("502", "503");
+  await user.page.evaluate(expire);
+  await user.page.reload();
+  await user.sees("Your login has expired, and cannot be renewed");
+  await user.sees(BUTTON);
   await user.field("User").fill("admin");
   await user.field("Password").fill("secret");
   await user.click("Log in");
