@@ -6,7 +6,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 use parking_lot::Mutex;
 
-use crate::config::check::elements_of;
+use crate::config::def::network::networks_in;
 use crate::system::system;
 use crate::time::Mono;
 
@@ -65,28 +65,6 @@ fn is_private(address: IpAddr) -> bool {
     }
 }
 
-fn networks_in(element: &str) -> Option<Vec<IpNet>> {
-    match element {
-        "*" => Some(vec![
-            IpNet::V4(Default::default()),
-            IpNet::V6(Default::default()),
-        ]),
-        _ if let Ok(address) = element.parse::<IpAddr>() => {
-            Some(vec![address.to_canonical().into()])
-        }
-        _ => Some(vec![element.parse().ok()?]),
-    }
-}
-
-pub(crate) fn check_networks(plain: &str) -> Result<(), String> {
-    match elements_of(plain).find(|it| networks_in(it).is_none()) {
-        Some(wrong) => Err(format!(
-            "`{wrong}` is neither an IP address nor a network such as 203.0.113.0/24"
-        )),
-        None => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -122,6 +100,6 @@ mod tests {
             );
         }
         assert!(is_served(&["203.0.113.0/24"], "::ffff:203.0.113.9"));
-        assert!(check_networks("10.0.0.0/8,example.org").is_err());
+        assert_eq!(networks_in("example.org"), None);
     }
 }

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::Client;
 use klamm_base::ids::BrokerId;
+use klamm_base::metadata::Roles;
 use klamm_base::metadata::features::KLAMM_VERSION_0_7;
 use klamm_base::tasks::join_all;
 use klamm_base::words::plural;
@@ -15,7 +16,11 @@ use klamm_protocol::connections::{CloseConnectionsRequest, CloseConnectionsRespo
 use klamm_protocol::peer::VERSION;
 
 /// A connection to each node. Open them before the password changes, because it may be that of this client.
-pub struct Nodes(Vec<(BrokerId, Option<Arc<Connection>>)>);
+pub struct Nodes {
+    connections: Vec<(BrokerId, Option<Arc<Connection>>)>,
+    /// A sentence about the nodes that lack the listener of this client.
+    hidden: Option<String>,
+}
 
 #[derive(Serialize)]
 pub struct OldConnections {
@@ -23,6 +28,9 @@ pub struct OldConnections {
     pub are_closed: bool,
     /// They do not answer, or are too old, and may have further connections.
     pub unknown_nodes: Vec<BrokerId>,
+    /// Why further nodes were not asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hidden_nodes: Option<String>,
 }
 
 impl Nodes {
@@ -37,7 +45,8 @@ impl Nodes {
             return Ok(None);
         }
         // A fenced node may still serve its connections.
-        let brokers = client.retrying(|| client.registered_brokers()).await?;
+        let (mut brokers, hidden) = client.retrying(|| client.visible_nodes()).await?;
+        brokers.retain(|_, it| it.roles != Roles::Controller);
         let connecting = brokers.into_keys().map(async |id| {
             let connection = client.broker(id).await.ok();
             (
@@ -45,7 +54,11 @@ impl Nodes {
                 connection.filter(|it| it.versions().knows_level(KLAMM_VERSION_0_7)),
             )
         });
-        Ok(Some(Self(join_all(Vec::from_iter(connecting)).await)))
+        let connections = join_all(Vec::from_iter(connecting)).await;
+        Ok(Some(Self {
+            connections,
+            hidden,
+        }))
     }
 
     /// Fails only if the client lacks the permission.
@@ -69,7 +82,7 @@ impl Nodes {
         (request.metadata_offset, request.is_dry_run) = (offsets.max().unwrap_or(-1), !closes);
         let answers = self.ask(&request).await?;
         let unknown = self
-            .0
+            .connections
             .iter()
             .zip(&answers)
             .filter(|(_, answer)| answer.is_none());
@@ -77,6 +90,7 @@ impl Nodes {
             count: answers.iter().flatten().map(|it| i64::from(it.count)).sum(),
             are_closed: closes,
             unknown_nodes: unknown.map(|((id, _), _)| *id).collect(),
+            hidden_nodes: self.hidden.clone(),
         })
     }
 
@@ -85,7 +99,7 @@ impl Nodes {
         request: &CloseConnectionsRequest,
     ) -> Result<Vec<Option<CloseConnectionsResponse>>, ClientError> {
         let asking = self
-            .0
+            .connections
             .iter()
             .map(|(_, connection)| ask(connection.as_deref(), request));
         join_all(Vec::from_iter(asking)).await.into_iter().collect()
@@ -109,13 +123,21 @@ async fn ask(
 }
 
 impl OldConnections {
-    /// One or two sentences.
+    pub fn is_complete(&self) -> bool {
+        self.unknown_nodes.is_empty() && self.hidden_nodes.is_none()
+    }
+
+    /// Whole sentences.
     pub fn text(&self) -> String {
         let connections = plural(self.count, "connection");
         let text = match (self.are_closed, self.count) {
             (true, _) => format!("Closed {connections} with an earlier password."),
             (false, 1) => format!("{connections} with an earlier password stays open."),
             (false, _) => format!("{connections} with an earlier password stay open."),
+        };
+        let text = match &self.hidden_nodes {
+            Some(why) => format!("{text} Other nodes may have more: {why}."),
+            None => text,
         };
         match &Vec::from_iter(self.unknown_nodes.iter().map(BrokerId::to_string))[..] {
             [] => text,

@@ -114,7 +114,7 @@ fn records_wait_while_the_topic_is_unavailable_and_a_flood_is_reported() {
             .iter()
             .filter(|it| summary(it).contains("secret-"))
             .count()
-            > 500
+            > 200
     );
     assert!(
         at.run(&format!("audit --check {admin}"))

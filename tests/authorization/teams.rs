@@ -331,9 +331,11 @@ fn rules_without_the_claim_are_noticed_until_it_is_set() {
 fn provider_names_local_users_only_if_the_operator_says_so() {
     let [mechanisms, keys, issuer, audience, ..] = tokens::settings();
     let without = [mechanisms, keys, issuer, audience];
-    launch(&without)
-        .refused()
-        .says(&["needs sasl.oauthbearer.user.prefix"]);
+    let said = launch(&without).in_memory().refused().stderr;
+    assert!(
+        said.contains("needs sasl.oauthbearer.user.prefix"),
+        "{said}"
+    );
     // With the second prefix, the provider's `min` would be the user `admin`.
     for (prefix, name, status) in [("", "admin", 200), ("ad", "min", 401)] {
         let prefix = format!("sasl.oauthbearer.user.prefix={prefix}");

@@ -10,6 +10,10 @@ import { eventually, freePort } from "./harness.js";
 /** The bcrypt hash of "password". */
 const HASH = "$2a$10$2b2cU8CPhOTaGrs1HRQuAueS7JTT5ZHsHSzYiFPm1leZck7Mc8T4W";
 
+async function end(child) {
+  if (child?.kill("SIGKILL")) await once(child, "exit");
+}
+
 export class Dex {
   secret = "the secret:of +klamm%";
   settings = ["console.oidc.scopes=openid,profile,groups,offline_access"];
@@ -19,6 +23,8 @@ export class Dex {
   #directory;
   #redirectUrl;
   #process;
+  #etcd;
+  #etcdUrl;
   #restarted = Promise.resolve();
 
   group = (name) => name;
@@ -27,6 +33,12 @@ export class Dex {
     this.#directory = mkdtempSync(join(tmpdir(), "klamm-dex-"));
     this.#redirectUrl = redirectUrl;
     this.issuer = `http://localhost:${await freePort()}`;
+    // With SQLite or in memory, Dex 2.46 deadlocks when it renews a login.
+    this.#etcdUrl = `http://127.0.0.1:${await freePort()}`;
+    const urls = ["--listen-client-urls", "--advertise-client-urls"].map((it) => `${it}=${this.#etcdUrl}`);
+    const peers = `--listen-peer-urls=http://127.0.0.1:${await freePort()}`;
+    this.#etcd = spawn("etcd", [...urls, peers], { cwd: this.#directory, stdio: "ignore" });
+    await eventually(() => fetch(`${this.#etcdUrl}/health`));
     await this.#restart();
     return this;
   }
@@ -42,7 +54,7 @@ export class Dex {
     });
     return {
       issuer: this.issuer,
-      storage: { type: "sqlite3", config: { file: join(this.#directory, "dex.db") } },
+      storage: { type: "etcd", config: { endpoints: [this.#etcdUrl] } },
       web: { http: `127.0.0.1:${new URL(this.issuer).port}` },
       expiry: { idTokens: `${this.#lifetime}s` },
       oauth2: { skipApprovalScreen: true },
@@ -54,10 +66,10 @@ export class Dex {
     };
   }
 
-  /** Dex reads its accounts only at its start. Logins survive in its database. */
+  /** Dex reads its accounts only at its start. Logins survive in etcd. */
   #restart() {
     return (this.#restarted = this.#restarted.then(async () => {
-      await this.#end();
+      await end(this.#process);
       const file = join(this.#directory, "config.json");
       writeFileSync(file, JSON.stringify(this.#config()));
       const env = { ...process.env, DEX_EXPAND_ENV: "false" };
@@ -66,9 +78,6 @@ export class Dex {
     }));
   }
 
-  async #end() {
-    if (this.#process?.kill()) await once(this.#process, "exit");
-  }
 
   setGroups(name, groups) {
     this.#groups.set(name, groups);
@@ -95,7 +104,8 @@ export class Dex {
   }
 
   async stop() {
-    await this.#end();
+    await end(this.#process);
+    await end(this.#etcd);
     if (this.#directory) rmSync(this.#directory, { recursive: true, force: true });
   }
 }

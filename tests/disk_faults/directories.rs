@@ -379,7 +379,18 @@ fn files_of_another_user_reject_writes_until_their_owner_is_changed() {
     client.make_topic("debug");
     client.produce("debug", &[b"by hand"]);
     broker.stop();
+    (service.clone().refused()).says(&["belongs to user root", "chown -R 65534:65534"]);
 
+    // Release 0.6 left its files readable.
+    let mut chmod = std::process::Command::new("chmod");
+    assert!(
+        chmod
+            .args(["-R", "o+rX"])
+            .arg(data.path())
+            .status()
+            .unwrap()
+            .success()
+    );
     let broker = service.start();
     broker.wait_until_it_says("no permission to write log files");
     let said = broker.said();

@@ -134,7 +134,11 @@ fn delegation_token_ends_with_its_owner_and_closes_its_connections() {
 
 #[test]
 fn user_that_leaves_the_dynamic_jaas_config_loses_its_connections() {
-    let users = |names: &str| format!("sasl.jaas.config=PlainLoginModule required {names};");
+    let users = |names: &str| {
+        format!(
+            "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required {names};"
+        )
+    };
     let node = launch(&[&users(r#"user_ann="x" user_ivy="x""#)]).start();
     let [mut ann, mut ivy] = ["ann", "ivy"].map(|name| {
         let mut client = Client::connect(node.address());

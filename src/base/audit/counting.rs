@@ -37,12 +37,17 @@ struct Counted {
     is_excess: bool,
 }
 
-/// Whose share a record uses. Any client can fail to log in as a user, so all failed logins have one share.
-fn owner_of(record: &Record) -> (Class, Box<str>) {
-    match (record.class, record.outcome) {
-        (Class::Login, Outcome::Failed) => (Class::Login, Box::default()),
-        (class, _) => (class, record.client.principal.clone()),
-    }
+/// The class, whether the records are failed logins, and the principal.
+type Owner = (Class, bool, Box<str>);
+
+/// Whose share a record uses. Any client can fail to log in as a user, so that must not use the user's own share.
+fn owner_of(record: &Record) -> Owner {
+    let is_failed_login = (record.class, record.outcome) == (Class::Login, Outcome::Failed);
+    (
+        record.class,
+        is_failed_login,
+        record.client.principal.clone(),
+    )
 }
 
 #[derive(Clone, Copy, Default)]
@@ -54,7 +59,7 @@ struct Share {
 pub(super) struct Counting {
     counted: HashMap<Record, Counted>,
     /// Has no empty ones.
-    shares: HashMap<(Class, Box<str>), Share>,
+    shares: HashMap<Owner, Share>,
     bytes: usize,
     max_bytes: usize,
 }
@@ -112,7 +117,7 @@ impl Counting {
         if !is_full && (share.records < RESERVED_RECORDS || share.bytes < left_by_others / 2) {
             return record;
         }
-        let client = Client::new(if is_full { "" } else { &owner.1 }, "", "");
+        let client = Client::new(if is_full { "" } else { &owner.2 }, "", "");
         Record::new(record.class, VARIOUS, record.outcome, client)
             .noting("too many different records in a minute; these are only counted")
     }

@@ -184,6 +184,20 @@ fn flood_of_one_principal_displaces_no_record_of_another_principal_or_class() {
 }
 
 #[test]
+fn failed_logins_without_a_user_do_not_hide_those_of_a_user() {
+    let mut counting = super::counting::Counting::new(1 << 20);
+    let mut fail = |user: &str, client_id: &str| {
+        let client = Client::new(user, "10.0.0.1", client_id);
+        let record = Record::new(Class::Login, "PLAIN", Outcome::Failed, client);
+        let (_, entry) = counting.add(record, crate::time::Mono::ZERO, 0);
+        entry.map(|it| it.record.operation)
+    };
+    let flood = Vec::from_iter((0..10_000).map(|number| fail("", &number.to_string())));
+    assert_eq!(flood.last(), Some(&None));
+    assert_eq!(fail("User:admin", "guesser"), Some("PLAIN"));
+}
+
+#[test]
 fn written_records_survive_a_power_failure_at_any_point() {
     for (stop, seed) in (0..40).flat_map(|stop| (0..4).map(move |seed| (stop, seed))) {
         let disk = new_disk();

@@ -33,11 +33,45 @@ impl BrokerConfig {
                 add("sasl.enabled.mechanisms", key, &why);
             }
         }
+        found.extend(self.second_identity());
         found
+    }
+
+    /// A token that two listeners read differently could escape the denials for its user or its groups on one of them.
+    fn second_identity(&self) -> Option<Conflict> {
+        let listeners = self.listener_security.iter();
+        let all = Vec::from_iter(listeners.filter_map(|(name, it)| Some((name, it.oauth()?))));
+        let mut pairs = all
+            .iter()
+            .flat_map(|one| all.iter().map(move |other| (one, other)));
+        let ((one, _), (other, _)) = pairs.find(|((_, one), (_, other))| {
+            one.sasl_oauthbearer_expected_issuer == other.sasl_oauthbearer_expected_issuer
+                && one
+                    .sasl_oauthbearer_expected_audience
+                    .iter()
+                    .any(|it| other.has_audience(it))
+                && one.reading() != other.reading()
+        })?;
+        Some(Conflict {
+            key: "sasl.enabled.mechanisms",
+            with: AUDIENCE,
+            message: format!(
+                "the listeners {one} and {other} accept the same tokens, but differ in the claim or the prefix of the user, or in the claim of the groups. A user could escape a deny ACL through one of them. Give each listener its own {AUDIENCE}"
+            ),
+        })
     }
 }
 
 impl SaslConfig {
+    /// What decides the user and the groups of a token.
+    fn reading(&self) -> (&str, &str, Option<&str>) {
+        (
+            &self.sasl_oauthbearer_sub_claim_name,
+            self.user_prefix(),
+            self.groups_claim(),
+        )
+    }
+
     /// The configs without which no token may be accepted, each with the reason.
     pub fn missing_for_tokens(&self) -> impl Iterator<Item = (&'static str, String)> {
         let issuer = self.sasl_oauthbearer_expected_issuer.as_deref();
@@ -92,6 +126,30 @@ mod tests {
             let others = Vec::from_iter(complete.into_iter().filter(|it| !it.starts_with(key)));
             let problem = loaded(&others).unwrap_err();
             assert!(problem.contains(&format!("needs {key}")), "{problem}");
+        }
+    }
+
+    #[test]
+    fn one_token_has_one_identity_on_all_listeners() {
+        let both = [
+            "listeners=SASL_PLAINTEXT://:9092,APPS://:9093",
+            "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,APPS:SASL_PLAINTEXT",
+            "sasl.enabled.mechanisms=OAUTHBEARER",
+            "sasl.oauthbearer.expected.issuer=me",
+            "sasl.oauthbearer.expected.audience=klamm",
+            "sasl.oauthbearer.groups.claim.name=groups",
+        ];
+        assert!(loaded(&both).is_ok());
+        let own = |key: &str| format!("listener.name.apps.oauthbearer.sasl.oauthbearer.{key}");
+        for key in [
+            "sub.claim.name=name",
+            "user.prefix=app:",
+            "groups.claim.name=roles",
+        ] {
+            let (key, audience) = (own(key), own("expected.audience=apps"));
+            let problem = loaded(&[&both[..], &[&key]].concat()).unwrap_err();
+            assert!(problem.contains("accept the same tokens"), "{problem}");
+            assert!(loaded(&[&both[..], &[&key, &audience]].concat()).is_ok());
         }
     }
 

@@ -88,7 +88,10 @@ mod tests {
         let map = [
             "listener.security.protocol.map=SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,OUT-1:PLAINTEXT",
         ];
-        let store = ["ssl.keystore.location=/all.pem"];
+        let store = [
+            "ssl.keystore.location=/all.pem",
+            "ssl.truststore.location=/ca.pem",
+        ];
         let all = own.iter().chain(&map).chain(&store).chain(pairs);
         config(Inputs {
             set: all.map(|text| text.to_string()).collect(),

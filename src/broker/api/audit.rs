@@ -6,8 +6,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use uuid::Uuid;
 
-use super::changes::results::{self, Row};
+use super::change_results::{self as results, Row};
 use super::session::Session;
+use crate::doctor::causes::access::Closing;
 use klamm_base::ErrorCode;
 use klamm_base::audit::{AuditLog, Class, Client, Outcome, Record, Resource, Unrecorded};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
@@ -68,6 +69,18 @@ impl Session {
             self.as_audited(&self.principal().to_string())
                 .with(self.source.lock().as_audited()),
         )
+    }
+
+    /// Why [`check_address`](Self::check_address) has shut the client out. It records the refusal.
+    pub fn refuse_public_address(&self) -> Option<&str> {
+        let why = self.public_address.get()?;
+        self.audit_failed_login(NO_MECHANISM, None, why);
+        // Without the address, so that a scanner does not fill the doctor's list.
+        self.report_closing(
+            Closing::PublicAddress,
+            "it has a public address, and this listener has no authentication",
+        );
+        Some(why)
     }
 
     pub fn audit_login(&self, mechanism: &'static str, identity: &Identity) {

@@ -10,6 +10,7 @@ pub mod access;
 pub mod audit;
 mod authentication;
 mod authorization;
+mod change_results;
 mod changes;
 pub mod cluster;
 pub mod config;

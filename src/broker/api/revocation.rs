@@ -3,21 +3,14 @@
 //! Invariant: a login stores its source before it checks it, and a change of the metadata is visible before the
 //! connections are checked. So at least one of them notices a revocation during a login.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use tokio_util::sync::CancellationToken;
 
 use super::session::Session;
 use crate::Broker;
 use klamm_network::security::sasl::{Mechanism, Standing};
-
-#[derive(Default)]
-pub(super) struct Revocation {
-    is_revoked: AtomicBool,
-    /// Wakes the task of the connection, which polls it for the node's stop anyway.
-    wake: OnceLock<CancellationToken>,
-}
 
 impl Session {
     /// A token that is cancelled with `stop`, and when this session is revoked. Call it before the first request.

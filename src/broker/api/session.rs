@@ -11,14 +11,11 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-use super::audit::NO_MECHANISM;
 use super::isolated::SentAway;
 use super::login::Login;
 use super::rejected_batches::RejectedBatches;
-use super::revocation::Revocation;
 use crate::Broker;
 use crate::cluster_view::endpoints::reached_at;
-use crate::doctor::causes::access::Closing;
 use crate::doctor::fetches::Fetches;
 use crate::links::Forward;
 use klamm_base::audit::Tally;
@@ -32,6 +29,7 @@ use klamm_network::security::{Groups, Principal};
 use klamm_protocol::header::RequestHeader;
 use klamm_protocol::peer::Purpose;
 use klamm_replica::fetch_route::Redirects;
+use tokio_util::sync::CancellationToken;
 
 /// A client's connection.
 pub struct Session {
@@ -67,7 +65,7 @@ pub struct Session {
     pub(super) source: Mutex<Source>,
     pub(super) revocation: Revocation,
     /// Why only a node may use this connection, if it comes from a public address.
-    public_address: OnceLock<Box<str>>,
+    pub(super) public_address: OnceLock<Box<str>>,
     /// Set with the first request of a share consumer.
     share_connection: OnceLock<Uuid>,
     /// Set when a batch is rejected for the first time.
@@ -177,6 +175,13 @@ impl Traffic {
 pub struct ClientSoftware {
     pub name: String,
     pub version: String,
+}
+
+#[derive(Default)]
+pub(super) struct Revocation {
+    pub is_revoked: AtomicBool,
+    /// Wakes the task of the connection, which polls it for the node's stop anyway.
+    pub wake: OnceLock<CancellationToken>,
 }
 
 impl Session {
@@ -363,18 +368,6 @@ impl Session {
             let _ = self.public_address.set(why.into());
             self.login.admit_only_nodes();
         }
-    }
-
-    /// Why [`check_address`](Self::check_address) has shut the client out. It records the refusal.
-    pub fn refuse_public_address(&self) -> Option<&str> {
-        let why = self.public_address.get()?;
-        self.audit_failed_login(NO_MECHANISM, None, why);
-        // Without the address, so that a scanner does not fill the doctor's list.
-        self.report_closing(
-            Closing::PublicAddress,
-            "it has a public address, and this listener has no authentication",
-        );
-        Some(why)
     }
 
     /// Whether the client must still log in with SASL.

@@ -45,6 +45,9 @@ pub struct Why {
     /// Group that the user's token names; repeat it for each group
     #[arg(long, value_name = "GROUP")]
     member_of: Vec<String>,
+    /// The user's token lacks the groups claim, so the deny ACLs of all groups apply
+    #[arg(long, conflicts_with = "member_of")]
+    unknown_groups: bool,
     /// Address from which the user connects
     #[arg(long, value_name = "ADDRESS", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     from: IpAddr,
@@ -132,7 +135,8 @@ impl Why {
             .member_of
             .iter()
             .map(|it| it.strip_prefix(GROUP).unwrap_or(it));
-        Groups::named(&Vec::from_iter(named.chain(self.user.strip_prefix(GROUP))))
+        let names = Vec::from_iter(named.chain(self.user.strip_prefix(GROUP)));
+        Groups::of(&names, self.unknown_groups)
     }
 
     /// Says if the user's real groups could lead to another answer.
@@ -157,11 +161,11 @@ impl Why {
             .filter(|acl| resources.iter().any(|it| concerns(&acl.resource, it)));
         let principals = concerned.map(|acl| &*acl.principal);
         let groups = BTreeSet::from_iter(principals.filter_map(|it| it.strip_prefix(GROUP)));
-        if !groups.is_empty() && !settings.ignores_groups {
+        if !groups.is_empty() && !settings.ignores_groups && !self.unknown_groups {
             let more = if groups.len() > NAMED { ", …" } else { "" };
             let named = Vec::from_iter(groups.into_iter().take(NAMED).map(escaped)).join(", ");
             note(format!(
-                "The answer is for a user without groups. There are also rules for {named}{more}; name the user's groups with --member-of."
+                "The answer is for a user without groups. There are also rules for {named}{more}; name the user's groups with --member-of, or add --unknown-groups if its token has no groups claim."
             ));
         }
     }

@@ -184,6 +184,7 @@ listeners=OUT://:9093,CONTROLLER://:9094
 listener.security.protocol.map=OUT:SASL_SSL,CONTROLLER:SSL,OLD:SSL
 controller.listener.names=CONTROLLER
 ssl.keystore.location=/k.pem
+ssl.truststore.location=/ca.pem
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 ";
 

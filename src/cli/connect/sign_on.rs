@@ -129,10 +129,14 @@ pub fn run(args: LoginArgs) -> Result {
             create(&path, &text)?;
         }
         saved.save(tokens, &nodes).await.map_err(CliError::failed)?;
+        let groups = match session.has_unknown_groups {
+            true => "unknown groups".into(),
+            false => plural(session.groups.len() as i64, "group"),
+        };
         print(&format!(
             "Logged in as {}, with {}. Commands use this login with --profile {}.\n",
             escaped(&session.user),
-            plural(session.groups.len() as i64, "group"),
+            groups,
             quoted(name)
         ))
     })

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::set::name;
+use super::name::name;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
 use klamm_base::words::argument;
@@ -11,7 +11,7 @@ use klamm_client::old_passwords::{Nodes, OldConnections};
 
 #[derive(Args)]
 #[command(
-    after_help = "Connections that have authenticated with the current password stay open. Deleting a user closes all of its connections.
+    after_help = "Connections that have authenticated with the current password stay open. So do those with a delegation token. Deleting a user closes all of its connections, and deletes its tokens.
 
 Examples:
   klamm user close-connections alice --dry-run
@@ -51,7 +51,7 @@ pub(super) fn conclude(old: &OldConnections, user: &str, format: Format) -> Resu
 }
 
 fn check_complete(old: &OldConnections, user: &str) -> Result {
-    if !old.are_closed || old.unknown_nodes.is_empty() {
+    if !old.are_closed || old.is_complete() {
         return Ok(());
     }
     Err(CliError::failed_with_tip(

@@ -85,7 +85,7 @@ impl Delete {
             format!("{verb} user {name}.")
         })?;
         if !format.is_json() {
-            note("Their rules remain; 'klamm acl remove NAME' removes them.");
+            note("The ACLs of a deleted user remain. 'klamm acl remove NAME' removes them.");
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 mod close;
 mod delete;
 mod list;
+mod name;
 mod password;
 mod set;
 

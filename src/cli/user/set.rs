@@ -4,6 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::close;
+use super::name::name;
 use super::password::NewPassword;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note};
@@ -48,15 +49,6 @@ pub struct SetPassword {
     /// Close the connections that have authenticated with an earlier password
     #[arg(long)]
     close_connections: bool,
-}
-
-/// A name without a type: ACLs call the same user `User:alice`.
-pub(super) fn name(text: &str) -> Result<String, String> {
-    let name = text.strip_prefix("User:").unwrap_or(text);
-    match name.is_empty() || name.contains(char::is_control) {
-        true => Err("expected the name of a user, such as alice".into()),
-        false => Ok(name.to_owned()),
-    }
 }
 
 #[derive(Serialize)]
@@ -155,17 +147,5 @@ impl Output {
                 .map(|password| format!("Password: {password}\n"));
             format!("{done} {}.\n{}", self.name, password.unwrap_or_default())
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_of_users_have_no_type() {
-        assert_eq!(name("alice").as_deref(), Ok("alice"));
-        assert_eq!(name("User:alice").as_deref(), Ok("alice"));
-        assert!(name("").is_err() && name("User:").is_err() && name("a\n").is_err());
     }
 }

@@ -95,7 +95,7 @@ impl Continuity {
                 );
                 let (user, time) = (escaped(line.user()), shown(line.time));
                 let text = format!(
-                    "Node {node} only counted {count} of the user {user} until {time}, without details."
+                    "Node {node} kept no details of at least {count} of the user {user} until {time}."
                 );
                 self.reported.push((line.time, text));
             }

@@ -6,6 +6,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 use crate::times;
+use klamm_base::audit::operations;
 use klamm_base::audit::{Class, LastStop};
 use klamm_base::ids::{BrokerId, TimestampMs};
 use klamm_base::metadata::access::principals::as_typed;
@@ -157,7 +158,7 @@ impl Display for Line {
             or_dash(self.user()),
             or_dash(&self.src_endpoint.ip),
         );
-        let operation = if self.is(Class::Login) {
+        let operation = if self.is(Class::Login) && self.operation() != operations::VARIOUS {
             format!("Login with {}", self.auth_protocol)
         } else {
             self.api.operation.clone()

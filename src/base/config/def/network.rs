@@ -1,9 +1,13 @@
 //! Listeners, and limits for clients.
 
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
 use super::keys;
+use crate::config::check::elements_of;
 use crate::config::listeners;
 use crate::memory::{self, Share};
-use crate::nearby;
 
 keys! {
     /// Listeners, advertised addresses, and limits for clients.
@@ -28,7 +32,7 @@ keys! {
         /// Further networks from which clients may connect [without authentication](security.md#without-authentication),
         /// such as `203.0.113.0/24`, or `*` for all. Loopback, private addresses and the node's own subnets always may.
         "anonymous.allowed.networks" = "" => anonymous_allowed_networks: Vec<String>
-            { form("IP addresses, networks in CIDR notation, or *", nearby::check_networks), example("203.0.113.0/24") }
+            { form("IP addresses, networks in CIDR notation, or *", check_networks), example("203.0.113.0/24") }
 
         /// Selects the inter-broker listener: the one named after this protocol. Ignored if
         /// `inter.broker.listener.name` is set.
@@ -95,5 +99,28 @@ impl NetworkConfig {
 
     pub fn request_memory(&self) -> u64 {
         u64::try_from(self.queued_max_request_bytes).unwrap_or_else(|_| Share::Requests.bytes())
+    }
+}
+
+/// The networks of one element of `anonymous.allowed.networks`.
+pub(crate) fn networks_in(element: &str) -> Option<Vec<IpNet>> {
+    match element {
+        "*" => Some(vec![
+            IpNet::V4(Default::default()),
+            IpNet::V6(Default::default()),
+        ]),
+        _ if let Ok(address) = element.parse::<IpAddr>() => {
+            Some(vec![address.to_canonical().into()])
+        }
+        _ => Some(vec![element.parse().ok()?]),
+    }
+}
+
+fn check_networks(plain: &str) -> Result<(), String> {
+    match elements_of(plain).find(|it| networks_in(it).is_none()) {
+        Some(wrong) => Err(format!(
+            "`{wrong}` is neither an IP address nor a network such as 203.0.113.0/24"
+        )),
+        None => Ok(()),
     }
 }

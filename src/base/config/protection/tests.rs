@@ -6,6 +6,7 @@ use crate::config::{Inputs, load};
 const AUTHORIZER: &str = "authorizer.class.name=StandardAuthorizer";
 const SASL: &str = "listeners=SASL_PLAINTEXT://:9092";
 const TLS: [&str; 2] = ["listeners=SSL://:9092", "ssl.keystore.location=/k.pem"];
+const TRUSTED: &str = "ssl.truststore.location=/ca.pem";
 
 fn protection(set: &[&str]) -> Protection {
     let set = set.iter().map(|text| (*text).to_owned()).collect();
@@ -23,7 +24,7 @@ fn lost(before: &[&str], now: &[&str], standard: Standard) -> Vec<&'static str> 
 
 #[test]
 fn key_that_is_left_out_is_a_loss_and_its_explicit_default_is_not() {
-    let mutual = [TLS[0], TLS[1], "ssl.client.auth=required"];
+    let mutual = [TLS[0], TLS[1], TRUSTED, "ssl.client.auth=required"];
     let oauth = [SASL, "sasl.enabled.mechanisms=OAUTHBEARER"];
     for (rest, key, value, default) in [
         (&[][..], "authorizer.class.name", "StandardAuthorizer", ""),
@@ -34,14 +35,8 @@ fn key_that_is_left_out_is_a_loss_and_its_explicit_default_is_not() {
             "PLAINTEXT:SASL_PLAINTEXT",
             "PLAINTEXT:PLAINTEXT",
         ),
-        (&TLS, "ssl.client.auth", "required", "none"),
+        (&mutual[..3], "ssl.client.auth", "required", "none"),
         (&TLS, "ssl.enabled.protocols", "TLSv1.3", "TLSv1.2,TLSv1.3"),
-        (
-            &mutual,
-            "ssl.truststore.location",
-            "/ca.pem",
-            "/etc/ssl/all.pem",
-        ),
         (
             &mutual,
             "ssl.principal.mapping.rules",
@@ -83,6 +78,7 @@ fn general_key_does_not_replace_that_of_a_listener() {
     let rest = [
         "listeners=SASL_SSL://:9092",
         TLS[1],
+        TRUSTED,
         "ssl.client.auth=required",
     ];
     let before = [
@@ -98,8 +94,13 @@ fn keys_can_move_and_go_if_no_client_gains() {
     let plain = "sasl.jaas.config=a.PlainLoginModule required user_a=\"hunter2\";";
     for (before, now) in [
         (
-            vec![TLS[0], TLS[1], "listener.name.ssl.ssl.client.auth=required"],
-            vec![TLS[0], TLS[1], "ssl.client.auth=required"],
+            vec![
+                TLS[0],
+                TLS[1],
+                TRUSTED,
+                "listener.name.ssl.ssl.client.auth=required",
+            ],
+            vec![TLS[0], TLS[1], TRUSTED, "ssl.client.auth=required"],
         ),
         (
             vec![
@@ -196,17 +197,19 @@ fn renamed_listener_keeps_its_restrictions() {
     let before = [
         map,
         TLS[1],
+        TRUSTED,
         "listeners=OLD://:1",
         "listener.name.old.ssl.client.auth=required",
     ];
     let now = [
         map,
         TLS[1],
+        TRUSTED,
         "listeners=NEW://:1",
         "listener.name.new.ssl.client.auth=required",
     ];
     for standard in [Standard::LastStart, Standard::OtherNode] {
-        assert!(lost(&before, &now[..3], standard).contains(&CLIENT_AUTH));
+        assert!(lost(&before, &now[..4], standard).contains(&CLIENT_AUTH));
         assert_eq!(lost(&before, &now, standard), [""; 0]);
     }
 }

@@ -3,7 +3,6 @@
 //! A client without the right gets only the record of its denial, so that it cannot fill the space for changes.
 
 mod requests;
-pub(super) mod results;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -4,10 +4,10 @@
 
 use std::fmt::Display;
 
-use super::results::{self, Row};
 use super::{Change, Changed};
 use crate::api::audit::OpenChange;
 use crate::api::authorization::CLUSTER_NAME;
+use crate::api::change_results::{self as results, Row};
 use crate::api::table::requests::*;
 use klamm_base::audit::{Effect, Resource};
 use klamm_base::config::secrets;

@@ -35,7 +35,7 @@ use tokio::time::timeout;
 
 use crate::Broker;
 use crate::api::audit::CREATED_AUTOMATICALLY;
-use crate::api::changes::results::Row;
+use crate::api::change_results::Row;
 use crate::api::deduplicate::deduplicate;
 use crate::api::isolated::{ASK_ANOTHER_NODE, Steering};
 use crate::api::partition_view::{PartitionView, ids};

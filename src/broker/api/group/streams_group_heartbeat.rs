@@ -9,7 +9,7 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 use crate::api::audit::{CREATED_AUTOMATICALLY, UNRECORDED};
-use crate::api::changes::results::Row;
+use crate::api::change_results::Row;
 use crate::api::feature::require_feature;
 use crate::api::reply::Reply;
 use crate::api::session::{Context, Session};

@@ -130,12 +130,10 @@ impl SaslConfig {
     pub fn may_have_groups(&self, user: &str) -> bool {
         let is_listed =
             |entry: &String| matches_name(entry.strip_prefix(USER).unwrap_or(entry), user);
+        let listed = &self.sasl_oauthbearer_users_without_groups;
         self.groups_claim().is_some()
             && user.starts_with(self.user_prefix())
-            && !self
-                .sasl_oauthbearer_users_without_groups
-                .iter()
-                .any(is_listed)
+            && !listed.iter().any(is_listed)
     }
 }
 
