@@ -331,7 +331,8 @@ fn rules_without_the_claim_are_noticed_until_it_is_set() {
 fn provider_names_local_users_only_if_the_operator_says_so() {
     let [mechanisms, keys, issuer, audience, ..] = tokens::settings();
     let without = [mechanisms, keys, issuer, audience];
-    let said = launch(&without).in_memory().refused().stderr;
+    let data = tempfile::tempdir().unwrap();
+    let said = launch(&without).data(data.path()).refused().stderr;
     assert!(
         said.contains("needs sasl.oauthbearer.user.prefix"),
         "{said}"

@@ -18,6 +18,7 @@ export class Dex {
   secret = "the secret:of +klamm%";
   settings = ["console.oidc.scopes=openid,profile,groups,offline_access"];
   revokes = false;
+  checksClientAtOnce = false;
   #groups = new Map();
   #lifetime = 300;
   #directory;

@@ -11,6 +11,7 @@ export class Keycloak {
   secret = "the secret:of +klamm%";
   settings = [];
   revokes = true;
+  checksClientAtOnce = true;
   #base;
   #process;
 

@@ -16,6 +16,8 @@ export class OidcProvider {
   settings = [];
   /** Whether it has an endpoint that revokes tokens. */
   revokes = true;
+  /** Whether it rejects a wrong redirect URL or secret before the user has logged in. */
+  checksClientAtOnce = true;
   #groups = new Map();
   #lifetime = 300;
   #server = createServer();

@@ -160,7 +160,7 @@ signOn("a wrong config is named", async (user) => {
     ["console.oidc.redirect.url=http://127.0.0.1:1/", "start_browser", /register it there.*console.oidc.redirect.url/],
     ["console.oidc.client.secret=wrong", "start_device", /console.oidc.client.secret/],
   ];
-  for (const [setting, step, message] of wrong) {
+  for (const [setting, step, message] of provider.checksClientAtOnce ? wrong : wrong.slice(0, 1)) {
     const node = new Broker();
     try {
       await node.start([...settings(), setting]);

@@ -5,7 +5,6 @@ pub mod jaas;
 use super::keys;
 use crate::config::check::{check_pairs, matches_name};
 use crate::config::value::Password;
-use crate::metadata::access::principals::USER;
 use crate::urls::{InvalidUrl, Url, web_url};
 
 pub const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
@@ -129,7 +128,7 @@ impl SaslConfig {
     /// Whether a login without a groups claim could hide groups of this user. `user` has the prefix.
     pub fn may_have_groups(&self, user: &str) -> bool {
         let is_listed =
-            |entry: &String| matches_name(entry.strip_prefix(USER).unwrap_or(entry), user);
+            |entry: &String| matches_name(entry.strip_prefix("User:").unwrap_or(entry), user);
         let listed = &self.sasl_oauthbearer_users_without_groups;
         self.groups_claim().is_some()
             && user.starts_with(self.user_prefix())
