@@ -31,6 +31,7 @@ pub mod open_connections;
 pub mod own_topics;
 pub mod pattern;
 pub mod planner;
+pub mod progress_groups;
 pub mod random;
 pub mod remedy;
 pub mod replace_file;

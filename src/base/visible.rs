@@ -39,7 +39,11 @@ fn replaced(
     is_replaced: impl Fn(char) -> bool,
     write: impl Fn(&mut String, char),
 ) -> Cow<'_, str> {
-    if !text.contains(&is_replaced) {
+    // Without an early exit, the compiler checks many bytes at once.
+    let is_plain = text
+        .bytes()
+        .fold(true, |all, byte| all & (b' '..=b'~').contains(&byte));
+    if is_plain || !text.contains(&is_replaced) {
         return text.into();
     }
     let mut out = String::with_capacity(text.len());

@@ -1,16 +1,19 @@
 //! Selects topics by names and patterns, and asks before a change deletes anything.
 
 use std::io::{self, BufRead, IsTerminal};
+use std::sync::Arc;
 
 use super::connect::existing_topic;
 use super::error::{CliError, Result};
 use super::output::note;
 use super::settings::Setting;
+use crate::runtime;
 use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_client::cluster::Topics;
 use klamm_client::configs::{ConfigChange, ConfigResource};
 use klamm_client::deletions::Loss;
+use klamm_client::keys::warning_of_growth;
 use klamm_client::name::NameOrPattern;
 use klamm_client::watch::PartitionCounts;
 use klamm_client::words::plural;
@@ -99,6 +102,28 @@ pub async fn confirm_warning(warning: &str, question: &str, yes: bool) -> Result
         return Ok(());
     }
     Err(CliError::failed("nothing was changed"))
+}
+
+/// Says how many keys move if topics grow, and asks like [`confirm_loss`]. Each has its partitions before and after.
+pub async fn confirm_growth(client: &Client, topics: &[(&str, i32, i32)], yes: bool) -> Result {
+    let client = Arc::new(client.another());
+    let growing = topics.iter().filter(|(_, before, after)| before < after);
+    let warnings = runtime::all(
+        growing.map(|(name, before, after)| warning_of_growth(&client, name, *before, *after)),
+    )
+    .await;
+    confirm_warnings(&Vec::from_iter(warnings.into_iter().flatten()), yes).await
+}
+
+/// Like [`confirm_warning`], with one question for all.
+pub async fn confirm_warnings(warnings: &[String], yes: bool) -> Result {
+    let Some((last, others)) = warnings.split_last() else {
+        return Ok(());
+    };
+    others
+        .iter()
+        .for_each(|it| note(format!("warning: {}", escaped(it))));
+    confirm_warning(last, "Continue?", yes).await
 }
 
 /// Like [`confirm_loss`], for configs. `typed` are the settings as the user has given them.

@@ -14,6 +14,7 @@ use std::process::ExitCode;
 
 use klamm_base::ErrorCode;
 use klamm_client::registry::RegistryError;
+use klamm_client::search::SearchError;
 use klamm_client::topics::DeleteError;
 use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
@@ -73,6 +74,15 @@ pub enum CliError {
 }
 
 pub type Result<T = (), E = CliError> = std::result::Result<T, E>;
+
+impl From<SearchError> for CliError {
+    fn from(error: SearchError) -> Self {
+        match error {
+            SearchError::Client(error) => error.into(),
+            SearchError::Registry(error) => error.into(),
+        }
+    }
+}
 
 impl From<DeleteError> for CliError {
     fn from(error: DeleteError) -> Self {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::error::{CliError, Result};
 use super::outcome::tell_failures;
-use super::output::{Format, Table, note, report};
+use super::output::{Format, Table, note, or_dash, report};
 use super::tips;
 use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, MinIsr, SAFE_REPLICAS};
 use klamm_base::ids::TopicPartition;
@@ -51,6 +51,7 @@ pub fn table(moves: &[Planned]) -> String {
         "REPLICAS",
         "NEW-REPLICAS",
         ">TO-COPY",
+        "LEADER",
     ]);
     for planned in moves {
         table.row([
@@ -59,6 +60,10 @@ pub fn table(moves: &[Planned]) -> String {
             list(&planned.replicas_before),
             list(&planned.replicas),
             size(planned.size_bytes * planned.added().count() as i64),
+            match (planned.leader, planned.replicas.first().copied()) {
+                (before, after) if before == after => or_dash(before),
+                (before, after) => format!("{} -> {}", or_dash(before), or_dash(after)),
+            },
         ]);
     }
     table.render()

@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::error::{CliError, Result};
 use super::output::report;
+use futures_util::{StreamExt, stream};
 
 /// Threads for connections. The main thread runs the command, and a slow reader of its output may
 /// block it.
@@ -130,6 +131,12 @@ impl Signals {
         self.reached(next).await;
         self.awaited.fetch_max(next, Ordering::Relaxed);
     }
+}
+
+/// The results in their order. Many run at once, so that their requests share round trips.
+pub async fn all<T>(each: impl Iterator<Item = impl Future<Output = T>>) -> Vec<T> {
+    const AT_ONCE: usize = 256;
+    stream::iter(each).buffered(AT_ONCE).collect().await
 }
 
 #[cfg(test)]

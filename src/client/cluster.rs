@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -447,6 +447,26 @@ impl Client {
         })
     }
 
+    /// [`Self::topic`] for many, with one request unless some of them are not ready.
+    pub fn topics<'a>(
+        &'a self,
+        names: &'a [&'a str],
+    ) -> BoxFuture<'a, Vec<Result<Topic, ClientError>>> {
+        Box::pin(async move {
+            let known = match self.metadata(Topics::Named(names), false).await {
+                Ok(metadata) => metadata.topics,
+                Err(error) => return vec![Err(error); names.len()],
+            };
+            let each = names.iter().map(async |name| match known.get(*name) {
+                Some(topic) if topic.error.is_none() && !topic.partitions.is_empty() => {
+                    Ok(topic.clone())
+                }
+                _ => self.topic(name, false).await,
+            });
+            join_all(Vec::from_iter(each)).await
+        })
+    }
+
     /// Makes look-ups wait for these new topics. A client inside a node always asks the node that has
     /// created them.
     pub(crate) fn expect_topics<'a>(&self, names: impl Iterator<Item = &'a str>) {
@@ -455,7 +475,8 @@ impl Client {
         }
     }
 
-    fn address_of(&self, id: BrokerId) -> Option<Address> {
+    /// From the latest metadata.
+    pub fn address_of(&self, id: BrokerId) -> Option<Address> {
         self.state.lock().brokers.get(&id).cloned()
     }
 

@@ -1,5 +1,6 @@
 //! Finds the coordinator of a group or transactional id, and sends requests to it.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -10,6 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::cluster::{Client, Topics};
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::try_join_all;
 use klamm_network::connection::ClientError;
 use klamm_network::connection::Connection;
 use klamm_protocol::ApiRequest;
@@ -81,37 +83,72 @@ impl Client {
     }
 
     /// The broker that coordinates `what`. Makes a single attempt.
-    pub async fn coordinator_id(&self, what: Coordinated<'_>) -> Result<BrokerId, ClientError> {
+    async fn coordinator_id(&self, what: Coordinated<'_>) -> Result<BrokerId, ClientError> {
+        self.find_coordinators(&[what])
+            .await?
+            .pop()
+            .expect("it has one result for each key")
+    }
+
+    /// The same for each of these groups.
+    pub(crate) async fn coordinator_ids(
+        &self,
+        groups: &[&str],
+    ) -> Vec<Result<BrokerId, ClientError>> {
+        let keys = Vec::from_iter(groups.iter().map(|it| Coordinated::Group(it)));
+        let found = self.find_coordinators(&keys).await;
+        found.unwrap_or_else(|error| vec![Err(error); groups.len()])
+    }
+
+    /// The keys are of one type.
+    async fn find_coordinators(
+        &self,
+        keys: &[Coordinated<'_>],
+    ) -> Result<Vec<Result<BrokerId, ClientError>>, ClientError> {
         let connection = self.any().await?;
         let version = connection.version_of::<FindCoordinatorRequest>()?;
-        let (key_type, key) = what.key();
-        let request = FindCoordinatorRequest::default().with_key_type(key_type);
-        let request = if version >= BATCHED {
-            request.with_coordinator_keys(vec![key])
-        } else {
-            request.with_key(key)
-        };
-        let response = connection.send_version(&request, version).await?;
-        let (code, message, id) = match response.coordinators.first() {
-            Some(found) => (found.error_code, &found.error_message, found.node_id.0),
-            None => (
-                response.error_code,
-                &response.error_message,
-                response.node_id.0,
-            ),
-        };
-        if let Some(code) = code.err() {
-            return Err(ClientError::refused_with(
+        let result = |what: &Coordinated<'_>,
+                      code: i16,
+                      message: &Option<StrBytes>,
+                      id: BrokerId| match code.err() {
+            Some(code) => Err(ClientError::refused_with(
                 format!("coordinator of {what}"),
                 code,
                 message.as_deref(),
-            ));
+            )),
+            None => Ok(id),
+        };
+        let request = FindCoordinatorRequest::default().with_key_type(keys[0].key().0);
+        if version < BATCHED {
+            let requests =
+                Vec::from_iter(keys.iter().map(|it| request.clone().with_key(it.key().1)));
+            let sending = requests
+                .iter()
+                .map(|it| connection.send_version(it, version));
+            let responses = try_join_all(Vec::from_iter(sending)).await?;
+            let results = keys.iter().zip(responses);
+            return Ok(results
+                .map(|(what, it)| result(what, it.error_code, &it.error_message, it.node_id.0))
+                .collect());
         }
-        Ok(id)
+        let request = request.with_coordinator_keys(keys.iter().map(|it| it.key().1).collect());
+        let rows = connection
+            .send_version(&request, version)
+            .await?
+            .coordinators;
+        let rows: HashMap<&StrBytes, _> = rows.iter().map(|row| (&row.key, row)).collect();
+        let of_key = |what: &Coordinated<'_>| match rows.get(&what.key().1) {
+            Some(row) => result(what, row.error_code, &row.error_message, row.node_id.0),
+            None => Err(ClientError::Incomplete {
+                api: "FindCoordinator",
+                missing: what.to_string(),
+            }),
+        };
+        Ok(keys.iter().map(of_key).collect())
     }
 
     /// The broker may have joined the cluster after the last metadata request.
-    async fn joined_broker(&self, id: BrokerId) -> Result<Arc<Connection>, ClientError> {
+    pub(crate) async fn joined_broker(&self, id: BrokerId) -> Result<Arc<Connection>, ClientError> {
         match self.broker(id).await {
             Err(ClientError::UnknownBroker(_)) => {
                 self.metadata(Topics::None, false).await?;

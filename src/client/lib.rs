@@ -12,6 +12,7 @@
 
 pub mod aborted;
 pub mod acls;
+pub mod activity;
 pub mod audit;
 pub mod balance;
 pub mod bounds;
@@ -32,6 +33,7 @@ mod every_node;
 pub mod group;
 pub mod input;
 pub mod jobs;
+pub mod keys;
 mod leaders;
 pub mod link;
 pub mod load;
@@ -53,6 +55,7 @@ pub mod registered;
 pub mod registry;
 pub mod restores;
 pub mod retry;
+pub mod search;
 mod session;
 pub mod share;
 pub mod status;

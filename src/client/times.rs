@@ -2,10 +2,10 @@
 //!
 //! Accepted are a date, or a date and a time, with or without a zone (`2024-05-01`, `2024-05-01
 //! 10:30:00 +0200`, `2024-05-01T10:30:00Z`, `2024-05-01 10:30 Europe/Berlin`, the output of `date
-//! -R`); seconds or milliseconds since 1970; a duration before now (`2h ago`, `PT2H ago`); `now`,
+//! -R`); a time of today (`10:30`); seconds or milliseconds since 1970; a duration before now (`2h ago`, `PT2H ago`); `now`,
 //! `today` or `yesterday`. A time without a zone is UTC, as in Kafka's tools.
 
-use jiff::civil::{Date, DateTime};
+use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::rfc2822;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
@@ -35,7 +35,7 @@ pub fn read(text: &str, now: TimestampMs) -> Result<Moment, String> {
             assumed: Some("a time without a zone is UTC"),
         })
     };
-    let midnight = |days: i64| {
+    let midnight = |days: i64| -> Result<Moment, String> {
         Ok(Moment {
             at: now - now.rem_euclid(DAY_MS) - days * DAY_MS,
             assumed: Some("days begin at midnight UTC"),
@@ -65,6 +65,13 @@ pub fn read(text: &str, now: TimestampMs) -> Result<Moment, String> {
             None => since_1970(text).ok_or_else(|| EXPECTED.to_owned()),
         };
     }
+    if let Ok(time) = Time::strptime("%H:%M", text).or_else(|_| Time::strptime("%H:%M:%S%.f", text))
+    {
+        return Ok(Moment {
+            at: midnight(0)?.at + time.duration_since(Time::midnight()).as_millis() as i64,
+            assumed: Some("a time without a date is today, in UTC"),
+        });
+    }
     // `2024-05-01 10:30:00 +0200`, as git and log files have it
     let joined = text.replace(" +", "+").replace(" -", "-");
     let with_zone = joined
@@ -82,8 +89,8 @@ pub fn read(text: &str, now: TimestampMs) -> Result<Moment, String> {
 }
 
 /// Converts a number to milliseconds since 1970. It may be in seconds.
-pub fn millis_of(number: i64) -> TimestampMs {
-    since_1970(&number.to_string()).map_or(number, |moment| moment.at)
+pub fn millis_of(number: &str) -> Option<TimestampMs> {
+    since_1970(number).map(|moment| moment.at)
 }
 
 /// Parses a number since 1970. Its length determines the unit: for the years 1973 to 2286, seconds

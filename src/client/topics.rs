@@ -154,19 +154,37 @@ impl Client {
         count: i32,
         validate_only: bool,
     ) -> Result<(), ClientError> {
-        let topic = CreatePartitionsTopic::default()
-            .with_name(topic_name(name))
-            .with_count(count)
-            .with_assignments(None);
+        self.grow_topics(&[(name, count)], validate_only)
+            .await?
+            .remove(0)
+    }
+
+    /// [`Self::create_partitions`] for many. Returns one result for each topic, in their order.
+    pub async fn grow_topics(
+        &self,
+        topics: &[(&str, i32)],
+        validate_only: bool,
+    ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
+        let wire = |(name, count): &(&str, i32)| {
+            CreatePartitionsTopic::default()
+                .with_name(topic_name(name))
+                .with_count(*count)
+                .with_assignments(None)
+        };
         let request = CreatePartitionsRequest::default()
-            .with_topics(vec![topic])
+            .with_topics(topics.iter().map(wire).collect())
             .with_timeout_ms(self.change_timeout_ms())
             .with_validate_only(validate_only);
-        let subject = format!("topic {name}");
         let rows = self.send_controller(&request).await?.results;
-        let row = rows.first();
-        let row = row.ok_or_else(|| missing("CreatePartitions", &subject))?;
-        outcome(&subject, row.error_code, &row.error_message)
+        let rows: HashMap<&str, _> = rows.iter().map(|row| (row.name.as_str(), row)).collect();
+        let result = |(name, _): &(&str, i32)| {
+            let subject = format!("topic {name}");
+            let row = rows
+                .get(name)
+                .ok_or_else(|| missing("CreatePartitions", &subject))?;
+            outcome(&subject, row.error_code, &row.error_message)
+        };
+        Ok(topics.iter().map(result).collect())
     }
 
     /// Returns one result for each topic, in their order.

@@ -77,6 +77,7 @@ async fn redrive(
 
     let asked: RedriveRequest = request.json().await?;
     let options = RedriveOptions {
+        selection: None,
         group,
         execute,
         forget_skipped: execute && asked.forget_skipped,

@@ -118,6 +118,13 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
     .needs(Alter, TOPIC);
     all.add(
         Method::GET,
+        "/topics/{topic}/growth",
+        Reading,
+        topics::growth,
+    )
+    .needs(Describe, TOPIC);
+    all.add(
+        Method::GET,
         "/topics/{topic}/settings",
         Reading,
         settings::get,

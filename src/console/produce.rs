@@ -11,6 +11,7 @@ use crate::topics::is_own;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_client::Producer;
 use klamm_client::input::encoder::encode_typed;
+use klamm_client::keys::Placement;
 use klamm_client::producer::ProducerOptions;
 use klamm_client::producer::accumulator::NewRecord;
 use klamm_client::records::hex;
@@ -63,7 +64,15 @@ pub async fn send(console: Arc<Console>, mut request: Request) -> Result<Respons
         let value = encode(&console, caller, &what, Part::Value, input).await?;
         record.headers.push((name.into(), value));
     }
-    let options = ProducerOptions::default();
+    let known = console.node.broker().metadata.image().topic(topic).cloned();
+    let placement = match known.filter(|_| record.key.is_some() && form.partition.is_none()) {
+        Some(known) => console.node.placement(&known).await,
+        None => Placement::default(),
+    };
+    let options = ProducerOptions {
+        partitioner: placement.partitioner,
+        ..ProducerOptions::default()
+    };
     let (producer, mut deliveries) =
         Producer::open(caller.client().clone(), topic, options).await?;
     let count = producer.topic().partitions.len() as i32;
@@ -79,7 +88,7 @@ pub async fn send(console: Arc<Console>, mut request: Request) -> Result<Respons
     let delivery = deliveries.next().await.ok_or_else(lost)?;
     let offset = delivery.result?.base_offset;
     Ok(response::json(
-        &json!({ "partition": delivery.partition, "offset": offset }),
+        &json!({ "partition": delivery.partition, "offset": offset, "warning": placement.warning(topic) }),
     ))
 }
 

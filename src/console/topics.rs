@@ -18,6 +18,7 @@ use klamm_broker::Broker;
 use klamm_client::Client;
 use klamm_client::bounds::{Bounds, known_bounds};
 use klamm_client::cluster::{Topics, topic_name};
+use klamm_client::keys::warning_of_growth;
 use klamm_client::link::status::MirrorStatus;
 use klamm_client::log_dirs::{Dir, dirs_of};
 use klamm_client::metadata::Topic;
@@ -243,6 +244,19 @@ pub async fn create(_: Arc<Console>, mut request: Request) -> Result<Response, E
     };
     request.caller.client().create_topic(&topic, false).await?;
     Ok(response::no_content())
+}
+
+/// What growing to `total` partitions does to the keys.
+pub async fn growth(_: Arc<Console>, request: Request) -> Result<Response, Error> {
+    let (name, lent) = (request.param("topic"), request.caller.lend_client());
+    let before = lent.client.topic(name, false).await?.partitions.len() as i32;
+    let warning = match request.number::<i32>("total")? {
+        Some(total) if total > before => {
+            Box::pin(warning_of_growth(&lent.client, name, before, total)).await
+        }
+        _ => None,
+    };
+    Ok(response::json(&json!({ "warning": warning })))
 }
 
 /// The body is the new number of partitions.

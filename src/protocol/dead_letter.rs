@@ -1,5 +1,7 @@
 //! The headers that the broker adds to a dead letter of a share group, and that commands read.
 
+use klamm_base::progress_groups::{OF_REDRIVE, SKIPPED as SKIPPED_SUFFIX};
+
 /// The names of the headers that klamm adds begin with this.
 pub const HEADER_PREFIX: &str = "__dlq.errors.";
 /// The headers that the broker adds, without the prefix.
@@ -25,10 +27,10 @@ pub fn is_header_of_broker(name: &[u8]) -> bool {
 
 /// The group that stores which dead letters of `group` were sent back.
 pub fn progress_group(group: &str) -> String {
-    format!("klamm-redrive-{group}")
+    format!("{OF_REDRIVE}{group}")
 }
 
 /// The same for the letters of the jobs that an operator has skipped.
 pub fn progress_group_of_skipped(group: &str) -> String {
-    format!("klamm-redrive-{group}:skipped")
+    format!("{OF_REDRIVE}{group}{SKIPPED_SUFFIX}")
 }

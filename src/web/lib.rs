@@ -11,6 +11,7 @@ pub mod forward;
 pub mod media;
 mod node;
 mod parsing_cost;
+mod partitioners;
 mod permits;
 mod pool;
 pub mod quota;

@@ -1,7 +1,7 @@
 //! The node as the HTTP interfaces see it: its broker, and Kafka clients that reach every node.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -9,12 +9,15 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::fetched_memory::FetchedMemory;
+use crate::partitioners::Partitioners;
 use crate::pool::Pool;
+use klamm_base::metadata::TopicImage;
 use klamm_base::time::Mono;
 use klamm_broker::Broker;
 use klamm_broker::api::session::Origin;
 use klamm_client::Client;
 use klamm_client::cluster::Inside;
+use klamm_client::keys::Placement;
 use klamm_network::connection::ClientOptions;
 use klamm_server::shared::Shared;
 
@@ -43,6 +46,7 @@ pub struct Node {
     pub(crate) body_memory: Arc<Pool>,
     pub(crate) response_memory: Arc<Pool>,
     pub fetched_memory: Arc<FetchedMemory>,
+    partitioners: OnceLock<Partitioners>,
 }
 
 /// A client that no other request uses meanwhile. Afterwards, its connections serve a later request.
@@ -79,6 +83,7 @@ impl Node {
             body_memory: Pool::new(memory),
             response_memory: Pool::new(part_of_memory(4, 256 << 20)),
             fetched_memory: FetchedMemory::new(part_of_memory(8, 256 << 20)),
+            partitioners: OnceLock::new(),
         })
     }
 
@@ -110,6 +115,14 @@ impl Node {
     /// A new client with the rights of this node. Never use it on behalf of a caller.
     pub fn privileged_client(&self) -> Client {
         self.client(self.shared.clone(), None)
+    }
+
+    /// Where the existing records of a topic have their keys.
+    pub async fn placement(&self, topic: &TopicImage) -> Placement {
+        let all = self
+            .partitioners
+            .get_or_init(|| Partitioners::new(self.privileged_client()));
+        all.placement(topic, self.broker().clock.mono()).await
     }
 
     /// A new client of a caller that still works while the node stops. Use it only briefly, in one of

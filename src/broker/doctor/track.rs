@@ -13,6 +13,7 @@ use klamm_base::findings::ClientName;
 use klamm_base::ids::{Offset, TimestampMs, TopicId};
 use klamm_base::lag::{Age, lag};
 use klamm_base::metrics::groups::{CommittedOffset, GroupGauges, GroupState, TopicOffsets};
+use klamm_base::progress_groups::is_progress_group;
 use klamm_base::time::Mono;
 use klamm_coordinator::group::facts::{
     GroupFacts, Position, Readers, SharePosition, TopicPositions, add_uncommitted,
@@ -222,7 +223,8 @@ impl TrackedGroup {
             age: track.age,
         };
         let is_share = self.readers == Readers::Share;
-        let topics = self.topics.iter();
+        // A command that has ended is not behind, so its group has no series of offsets and lag.
+        let topics = self.topics.iter().filter(|_| !is_progress_group(&self.id));
         let topics = topics.filter(|it| it.tracks.is_empty() || it.committed().next().is_some());
         let topics = topics.map(|topic| TopicOffsets {
             topic: topic.name.clone(),

@@ -22,7 +22,7 @@ use clap::{ArgMatches, Args, FromArgMatches};
 use self::login::Login;
 use self::options::{LoginOptions, own_broker};
 use self::own_node::OwnNode;
-pub use self::registry::{RegistryOptions, SourceRegistry};
+pub use self::registry::{RegistryOptions, SourceRegistry, TargetRegistry};
 use super::error::{CliError, Result};
 use super::partitions::TopicPartitions;
 use super::tips;
@@ -111,6 +111,15 @@ impl Connect {
         } else {
             client
         })
+    }
+
+    /// Another cluster, with the same login.
+    pub fn at(&self, servers: Vec<Address>) -> Self {
+        Self {
+            servers,
+            is_own_node: false,
+            ..self.clone()
+        }
     }
 
     /// Creates a client of the schema registry. It connects later.
@@ -227,7 +236,24 @@ pub fn seconds(text: &str) -> Result<Duration, String> {
 
 /// A topic that must exist. If it does not, the error suggests a similar name.
 pub async fn existing_topic(client: &Client, name: &str) -> Result<Topic> {
-    match client.topic(name, false).await {
+    explained(client, name, client.topic(name, false).await).await
+}
+
+/// [`existing_topic`] for many.
+pub async fn existing_topics(client: &Client, names: &[&str]) -> Result<Vec<Topic>> {
+    let mut all = Vec::new();
+    for (name, found) in names.iter().zip(client.topics(names).await) {
+        all.push(explained(client, name, found).await?);
+    }
+    Ok(all)
+}
+
+async fn explained(
+    client: &Client,
+    name: &str,
+    found: Result<Topic, ClientError>,
+) -> Result<Topic> {
+    match found {
         Err(ClientError::Refused {
             code: ErrorCode::UnknownTopicOrPartition,
             ..
@@ -262,8 +288,8 @@ pub async fn meant_partitions(
     topics: &[TopicPartitions],
 ) -> Result<Vec<TopicPartition>> {
     let mut all = Vec::new();
-    for wanted in topics {
-        let topic = existing_topic(client, &wanted.topic).await?;
+    let names = Vec::from_iter(topics.iter().map(|it| &*it.topic));
+    for (wanted, topic) in topics.iter().zip(existing_topics(client, &names).await?) {
         let present: Vec<i32> = topic.partitions.iter().map(|p| p.partition).collect();
         let selected = wanted.select(&present).map_err(|missing| {
             let last = present.len() as i32 - 1;

@@ -64,6 +64,39 @@ pub struct SourceRegistry {
     from_ca: Option<PathBuf>,
 }
 
+/// The registry of the cluster to which a command copies.
+#[derive(Args)]
+pub struct TargetRegistry {
+    /// Schema registry of the target cluster [default: the brokers of --to]
+    #[arg(long, value_name = "URL", requires = "to")]
+    to_registry: Option<String>,
+    /// Log in there as this user, or with this API key
+    #[arg(long, value_name = "NAME", requires = "to_registry_password_file")]
+    to_registry_user: Option<String>,
+    /// File with the password in its first line; without --to-registry-user, a bearer token
+    #[arg(long, value_name = "FILE", requires = "to", value_parser = files::path())]
+    to_registry_password_file: Option<PathBuf>,
+    /// Trust the certificate authorities in this file there (PEM)
+    #[arg(long, value_name = "FILE", requires = "to", value_parser = files::path())]
+    to_registry_ca: Option<PathBuf>,
+}
+
+impl TargetRegistry {
+    pub fn open(&self, target: &Connect) -> Result<Registry> {
+        let options = RegistryOptions {
+            registry: self.to_registry.clone(),
+            registry_user: self.to_registry_user.clone(),
+            registry_password_file: self.to_registry_password_file.clone(),
+            registry_ca: self.to_registry_ca.clone(),
+            registry_same_login: false,
+        };
+        let opened = target.registry(&options);
+        opened.map_err(|error| {
+            CliError::Usage(error.to_string().replace("--registry", "--to-registry"))
+        })
+    }
+}
+
 impl SourceRegistry {
     pub fn open(self, like: &Connect) -> Result<Registry> {
         let options = RegistryOptions {

@@ -6,10 +6,12 @@ use clap::Args;
 
 use crate::connect::{Connect, RegistryOptions};
 use crate::error::{CliError, Result};
+use crate::filter::FilterOptions;
 use crate::output::note;
 use crate::schema::lookup::PartName;
 use klamm_client::records::decoder::Decoder;
 use klamm_client::records::writer::RecordWriter;
+use klamm_client::search::Selection;
 
 #[derive(Args)]
 #[command(next_help_heading = "Schemas")]
@@ -25,6 +27,20 @@ pub struct Decoding {
 }
 
 impl Decoding {
+    pub fn selection(
+        &self,
+        filter: &FilterOptions,
+        connect: &Connect,
+    ) -> Result<Option<Selection>> {
+        let mut selection =
+            filter.selection(connect, &self.registry, self.schema_context.as_deref())?;
+        // A user who may read a topic, but not its schemas, can still search its bytes.
+        selection
+            .iter_mut()
+            .for_each(|it| it.tolerates_failures = self.decode.is_empty());
+        Ok(selection)
+    }
+
     pub fn set_up(&self, writer: &mut RecordWriter, connect: &Connect) -> Result {
         if !self.decode.is_empty() {
             let registry = connect.registry(&self.registry)?;

@@ -10,11 +10,9 @@ mod worker;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, IsTerminal};
-use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use clap::{Args, ValueEnum};
 
 use self::decoding::Decoding;
@@ -30,8 +28,9 @@ use super::error::{CliError, Result};
 use super::output::{Format, note};
 use super::partitions::numbers;
 use super::runtime;
+use crate::filter::FilterOptions;
 use crate::when;
-use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_base::ids::{Offset, TopicPartition};
 use klamm_client::Client;
 use klamm_client::bounds::bounds;
 use klamm_client::consumer::{Consumer, ConsumerOptions};
@@ -53,6 +52,8 @@ In a group, a record is committed or acknowledged when it was printed, and the p
 that before it exits. In a share group, --exit-at-end exits when the group has completed the existing records, or when it has had none
 to deliver for 3 seconds.
 
+A filter decodes records that have a schema, also without --decode. --since begins to read at that time. --until reads to the current end and exits, because timestamps can be out of order.
+
 With --decode, a key or value that names no schema is shown as it is. So is one that cannot be decoded, but with a warning and the
 exit code 3.
 
@@ -68,6 +69,7 @@ Examples:
   klamm consume orders payments --group billing --from-beginning
   klamm consume jobs --share-group workers --max-messages 1
   klamm consume orders --key customer-42 --from-beginning --exit-at-end
+  klamm consume orders --field 'amount>=100' --header source=web --since 11:00
   klamm consume 'orders-*' --grep 'error|timeout'
   klamm consume orders --decode --last 10 --output json
   klamm consume orders --format '%d %p:%o %k=%v\\n'"
@@ -81,12 +83,8 @@ pub struct ConsumeArgs {
     /// Read only these partitions, for example 0,2 or 0-3
     #[arg(long, short, value_name = "LIST", value_parser = partition_list, conflicts_with = "group")]
     partition: Option<Partitions>,
-    /// Show only records with this key; --partition makes the search shorter
-    #[arg(long, short, conflicts_with = "group")]
-    key: Option<String>,
-    /// Show only records whose key or value matches this regular expression
-    #[arg(long, value_name = "REGEX", value_parser = regex::bytes::Regex::new)]
-    grep: Option<regex::bytes::Regex>,
+    #[command(flatten)]
+    filter: FilterOptions,
     #[command(flatten)]
     end: End,
     #[command(flatten)]
@@ -120,11 +118,8 @@ struct Begin {
     /// Start at an offset, -N (N offsets before the end), earliest or latest
     #[arg(long, short, value_name = "OFFSET", allow_hyphen_values = true, conflicts_with_all = ["since", "last", "group"])]
     offset: Option<Start>,
-    /// Show only records with this timestamp or a later one (default time zone: UTC)
-    #[arg(long, value_name = "TIME", value_parser = when::moment, conflicts_with_all = ["last", "group"])]
-    since: Option<TimestampMs>,
     /// Show the last N records and exit
-    #[arg(long, short = 'l', value_name = "N", conflicts_with_all = ["group", "until"], value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, short = 'l', value_name = "N", conflicts_with_all = ["group", "since", "until"], value_parser = clap::value_parser!(u32).range(1..))]
     last: Option<u32>,
 }
 
@@ -134,10 +129,6 @@ struct End {
     /// Exit after the last existing record
     #[arg(long, short)]
     exit_at_end: bool,
-    /// Show only existing records with an earlier timestamp (default time zone: UTC), and exit.
-    /// Reads to the current end, because timestamps can be out of order
-    #[arg(long, value_name = "TIME", value_parser = when::moment, conflicts_with = "group")]
-    until: Option<TimestampMs>,
     /// Exit after N records
     #[arg(long, short = 'n', value_name = "N")]
     max_messages: Option<u64>,
@@ -150,13 +141,13 @@ struct End {
 #[command(next_help_heading = "Group")]
 struct MembershipArgs {
     /// Read as a member of this group and commit offsets
-    #[arg(long, short)]
+    #[arg(long, short, conflicts_with_all = ["key", "since", "until"])]
     group: Option<String>,
     /// Keep the membership across restarts (static member)
     #[arg(long, value_name = "ID", requires = "group")]
     group_instance_id: Option<String>,
     /// Work as a member of this share group, and accept each printed record
-    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "group_instance_id", "partition", "key", "grep", "offset", "since", "last", "until", "isolation_level"])]
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "group_instance_id", "partition", "filter", "offset", "last", "isolation_level"])]
     share_group: Option<String>,
     /// Release each printed record, so that the share group delivers it again
     #[arg(long, requires = "share_group", conflicts_with_all = ["reject", "group"])]
@@ -271,8 +262,6 @@ impl ConsumeArgs {
         let counts = chosen_topics(&client, &self.topics).await?;
         let choice = Choice {
             partitions: self.partition.clone().map(|partitions| partitions.0),
-            key: self.key.clone().map(Bytes::from),
-            grep: self.grep.clone(),
         };
         let partitions = self.partitions(&choice, &counts)?;
         let isolation = match self.isolation_level {
@@ -311,10 +300,7 @@ impl ConsumeArgs {
             watch: grows.then(|| TopicWatch::new(client.clone(), self.topics.clone(), counts)),
             known: partitions.iter().cloned().collect(),
             stop_at: None,
-            times: (
-                self.begin.since.map_or(Bound::Unbounded, Bound::Included),
-                self.end.until.map_or(Bound::Unbounded, Bound::Excluded),
-            ),
+            selection: self.decoding.selection(&self.filter, &self.connect)?,
             exit_at_end: self.end.exit_at_end,
             idle: self.end.timeout_ms,
             latest: None,
@@ -334,7 +320,7 @@ impl ConsumeArgs {
             }
             reading.latest = self.begin.last.map(|count| Latest::new(count, &bounds));
             reading.assign(positions);
-            if self.end.until.is_some() && io::stdout().is_terminal() {
+            if self.filter.until.is_some() && io::stdout().is_terminal() {
                 note("Reading to the end, because timestamps can be out of order. Ctrl-C exits.");
             }
             if self.waits_at_the_end() && io::stdout().is_terminal() {
@@ -348,23 +334,22 @@ impl ConsumeArgs {
 
     /// Whether reading ends at the current end or before.
     fn has_last_record(&self) -> bool {
-        self.end.exit_at_end || self.end.until.is_some() || self.begin.last.is_some()
+        self.end.exit_at_end || self.filter.until.is_some() || self.begin.last.is_some()
     }
 
     fn start(&self) -> Start {
         let Begin {
             from_beginning,
             offset,
-            since,
             last,
         } = &self.begin;
-        match (from_beginning, offset, since, last) {
+        match (from_beginning, offset, &self.filter.since, last) {
             (true, ..) => Start::Beginning,
             (_, Some(start), ..) => *start,
             (_, _, Some(at), _) => Start::Time(*at),
             (_, _, _, Some(count)) => Start::BeforeEnd(i64::from(*count)),
             // An option that only limits the end reads from the beginning.
-            _ if self.end.until.is_some() => Start::Beginning,
+            _ if self.filter.until.is_some() => Start::Beginning,
             _ => Start::End,
         }
     }

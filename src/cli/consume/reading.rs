@@ -1,7 +1,6 @@
 //! The main loop of `klamm consume`: prints records until a condition ends it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +13,9 @@ use crate::error::{CliError, Result};
 use crate::output::{self, note};
 use crate::runtime;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{NO_LEADER_EPOCH, Offset, TimestampMs, TopicPartition};
+use klamm_base::ids::{NO_LEADER_EPOCH, Offset, TopicPartition};
 use klamm_client::bounds::{Bounds, bounds};
+use klamm_client::search::Selection;
 
 use klamm_client::consumer::{Epochs, Fetched, Polled, Position};
 use klamm_client::name::NameOrPattern;
@@ -42,8 +42,7 @@ pub struct Reading {
     pub group: Option<Membership>,
     /// Where to stop in each partition; `None` reads without end.
     pub stop_at: Option<BTreeMap<TopicPartition, Offset>>,
-    /// The timestamps to print.
-    pub times: (Bound<TimestampMs>, Bound<TimestampMs>),
+    pub selection: Option<Selection>,
     /// Whether newly assigned partitions are read only to their current ends.
     pub exit_at_end: bool,
     /// How long to wait for a record.
@@ -199,12 +198,15 @@ impl Reading {
             .copied()
             .unwrap_or(Offset::MAX);
         let done = position.min(stop);
-        Choice::keep_within(&mut records, self.times, stop);
+        records.truncate(records.partition_point(|it| it.offset < stop));
+        if let Some(selection) = &mut self.selection {
+            selection
+                .retain(&partition, &mut records, self.writer.decoder.as_mut())
+                .await?;
+        }
         if let Some(decoder) = &mut self.writer.decoder {
             decoder.prepare(&partition.topic, &records).await?;
         }
-        let decoder = self.writer.decoder.as_mut();
-        self.choice.select(&partition, &mut records, decoder);
         match &mut self.latest {
             Some(latest) => latest.keep(&partition, records),
             None => {

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use bytes::Bytes;
 use serde::Serialize;
+use serde_json::json;
 
 use super::kind::Records;
 use super::offsets_records;
@@ -14,15 +14,10 @@ use crate::error::{CliError, Result};
 use klamm_base::disk::{Disk, OpenMode, RealDisk};
 use klamm_base::ids::Offset;
 use klamm_base::visible::escaped;
-use klamm_protocol::record::batch::{BatchHeader, increment_sequence};
+use klamm_client::records::dump::{self, Data, Show};
+use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::compression::Codec;
-use klamm_protocol::record::control::{ControlRecordType, EndTransactionMarker, TransactionResult};
-use klamm_protocol::record::owned;
-use klamm_protocol::record::records::RecordRef;
 use klamm_storage::scan::LogScan;
-
-/// Larger batches (after decompression) are not printed by record.
-const DECOMPRESSED_LIMIT: usize = 1 << 30;
 
 /// How much of a log is printed.
 #[derive(Clone, Copy, Debug)]
@@ -54,75 +49,6 @@ struct BatchLine {
     compression: &'static str,
     crc: u32,
     valid: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    records: Option<Vec<RecordLine>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
-}
-
-#[derive(Serialize)]
-struct RecordLine {
-    offset: Offset,
-    timestamp: i64,
-    /// −1 for null.
-    key_size: i64,
-    value_size: i64,
-    sequence: i32,
-    header_keys: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    control: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<Data>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    payload: Option<Data>,
-}
-
-/// A key or a value, decoded if its format is known.
-#[derive(Serialize)]
-#[serde(untagged)]
-enum Data {
-    Text(String),
-    Json(serde_json::Value),
-    OffsetsKey(offsets_records::Key),
-    OffsetsValue(offsets_records::Value),
-    TransactionKey(transaction_records::Key),
-    TransactionValue(transaction_records::Value),
-    Metadata {
-        #[serde(rename = "type")]
-        kind: String,
-        version: u8,
-    },
-}
-
-impl Data {
-    fn plain(bytes: &[u8]) -> Self {
-        Self::Text(String::from_utf8_lossy(bytes).into_owned())
-    }
-
-    /// Type and version of a record in Kafka's metadata log: a frame version, then both as unsigned
-    /// varints (KIP-631).
-    fn metadata(value: &[u8]) -> Self {
-        match value {
-            [_, kind @ 0..0x80, version @ 0..0x80, ..] => {
-                let name = METADATA_RECORDS
-                    .iter()
-                    .find(|(number, _)| number == kind)
-                    .map(|(_, name)| *name);
-                Self::Metadata {
-                    kind: name.map_or_else(|| kind.to_string(), str::to_owned),
-                    version: *version,
-                }
-            }
-            _ => Self::plain(value),
-        }
-    }
-
-    fn shown(&self) -> String {
-        match self {
-            Self::Text(text) => escaped(text).into_owned(),
-            other => serde_json::to_string(other).expect("strings, numbers and lists are JSON"),
-        }
-    }
 }
 
 /// The bytes after the last whole batch.
@@ -144,8 +70,16 @@ pub fn dump(path: &Path, base_offset: Offset, depth: Depth, sink: &mut Sink) -> 
     while let Some(found) = scan.next_batch().map_err(CliError::file("read", path))? {
         match found {
             Ok((batch, position)) => {
-                let line = batch_line(&batch.header, batch.bytes(), position, depth);
-                sink.put(&line, || text(&line))?;
+                let line = batch_line(&batch.header, batch.bytes(), position);
+                match depth.records {
+                    true => sink.put_escaped(&with_records(
+                        &line,
+                        batch.bytes(),
+                        depth,
+                        sink.is_json(),
+                    ))?,
+                    false => sink.put(&line, || text(&line))?,
+                }
             }
             Err(bad) => {
                 let trailing = Trailing {
@@ -164,12 +98,7 @@ pub fn dump(path: &Path, base_offset: Offset, depth: Depth, sink: &mut Sink) -> 
     Ok(())
 }
 
-fn batch_line(header: &BatchHeader, bytes: &[u8], position: u64, depth: Depth) -> BatchLine {
-    let (records, error) = if depth.records {
-        records(header, bytes, depth)
-    } else {
-        (None, None)
-    };
+fn batch_line(header: &BatchHeader, bytes: &[u8], position: u64) -> BatchLine {
     let valid = crc32c::crc32c(&bytes[klamm_protocol::record::batch::CRC_START..]) == header.crc;
     BatchLine {
         base_offset: header.base_offset,
@@ -195,96 +124,60 @@ fn batch_line(header: &BatchHeader, bytes: &[u8], position: u64, depth: Depth) -
         compression: Codec::from_id(header.compression_id()).map_or("unknown", Codec::name),
         crc: header.crc,
         valid,
-        records,
-        error,
     }
 }
 
-/// The records of a batch, or why they cannot be read.
-fn records(
-    header: &BatchHeader,
-    bytes: &[u8],
-    depth: Depth,
-) -> (Option<Vec<RecordLine>>, Option<String>) {
-    let owned = Bytes::copy_from_slice(bytes);
-    let batch = match owned::decode(&owned, DECOMPRESSED_LIMIT).next() {
-        Some(Ok(batch)) => batch,
-        Some(Err(error)) => return (None, Some(error.to_string())),
-        None => return (None, Some("the batch is incomplete".into())),
-    };
-    let mut lines = Vec::new();
-    for record in batch.record_refs() {
-        match record {
-            Ok(record) => lines.push(record_line(header, &record, depth)),
-            Err(error) => return (Some(lines), Some(error.to_string())),
+fn with_records(line: &BatchLine, batch: &[u8], depth: Depth, is_json: bool) -> String {
+    let show = depth.data.then(|| show(depth.meaning));
+    if !is_json {
+        let mut text = text(line);
+        if let Err(error) = dump::write_text(batch, show, line.timestamp_type, &mut text) {
+            text += &format!("\n| unreadable: {}", escaped(&error));
         }
+        return text;
     }
-    (Some(lines), None)
+    let mut json = serde_json::to_string(line).expect("it has only numbers and names");
+    json.pop();
+    json += r#","records":"#;
+    if let Err(error) = dump::write_json(batch, show, &mut json) {
+        json += &format!(r#","error":{}"#, json!(error));
+    }
+    json + "}"
 }
 
-fn record_line(header: &BatchHeader, record: &RecordRef<'_>, depth: Depth) -> RecordLine {
-    let size = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
-    let delta = (record.offset - header.base_offset) as i32;
-    let data = depth.data && !header.is_control();
-    let (key, payload) = match (data, depth.meaning) {
-        (false, _) => (None, None),
-        (true, Records::Offsets) => {
-            let (key, payload) =
-                offsets_records::decode(record.key.unwrap_or_default(), record.value);
-            (Some(Data::OffsetsKey(key)), payload.map(Data::OffsetsValue))
-        }
-        (true, Records::Transactions) => {
-            let (key, payload) =
-                transaction_records::decode(record.key.unwrap_or_default(), record.value);
-            (
-                Some(Data::TransactionKey(key)),
-                payload.map(Data::TransactionValue),
-            )
-        }
-        (true, Records::ShareState) => {
-            let (key, payload) =
-                share_records::decode(record.key.unwrap_or_default(), record.value);
-            (Some(Data::Json(key)), payload.map(Data::Json))
-        }
-        (true, Records::KafkaMetadata) => (None, record.value.map(Data::metadata)),
-        (true, Records::Plain) => (record.key.map(Data::plain), record.value.map(Data::plain)),
-    };
-    RecordLine {
-        offset: record.offset,
-        timestamp: record.timestamp,
-        key_size: size(record.key),
-        value_size: size(record.value),
-        sequence: if header.base_sequence < 0 {
-            -1
-        } else {
-            increment_sequence(header.base_sequence, delta)
+fn show(meaning: Records) -> Show {
+    fn both<'a>((key, value): (impl Serialize, Option<impl Serialize>)) -> [Option<Data<'a>>; 2] {
+        [Some(Data::json(&key)), value.as_ref().map(Data::json)]
+    }
+    match meaning {
+        Records::Offsets => |it| {
+            both(offsets_records::decode(
+                it.key.unwrap_or_default(),
+                it.value,
+            ))
         },
-        header_keys: record
-            .headers
-            .iter()
-            .map(|(key, _)| String::from_utf8_lossy(key).into_owned())
-            .collect(),
-        control: header.is_control().then(|| control(record)),
-        key,
-        payload,
+        Records::Transactions => |it| {
+            both(transaction_records::decode(
+                it.key.unwrap_or_default(),
+                it.value,
+            ))
+        },
+        Records::ShareState => {
+            |it| both(share_records::decode(it.key.unwrap_or_default(), it.value))
+        }
+        Records::KafkaMetadata => |it| [None, it.value.map(metadata)],
+        Records::Plain => dump::plain,
     }
 }
 
-fn control(record: &RecordRef<'_>) -> String {
-    if let Ok(marker) = EndTransactionMarker::parse(record.key, record.value) {
-        let result = match marker.result {
-            TransactionResult::Abort => "ABORT",
-            TransactionResult::Commit => "COMMIT",
-        };
-        return format!(
-            "endTxnMarker: {result} coordinatorEpoch: {}",
-            marker.coordinator_epoch
-        );
-    }
-    match ControlRecordType::parse(record.key.unwrap_or_default()) {
-        Ok(kind) => format!("controlType: {kind:?}"),
-        Err(error) => format!("controlType: ({error})"),
-    }
+/// Type and version of a record in Kafka's metadata log: a frame version, then both as unsigned varints (KIP-631).
+fn metadata(value: &[u8]) -> Data<'_> {
+    let [_, kind @ 0..0x80, version @ 0..0x80, ..] = value else {
+        return Data::text(value);
+    };
+    let name = METADATA_RECORDS.iter().find(|(number, _)| number == kind);
+    let name = name.map_or_else(|| kind.to_string(), |(_, name)| (*name).to_owned());
+    Data::json(&json!({ "type": name, "version": version }))
 }
 
 /// `metadata/src/main/resources/common/metadata/*.json`.
@@ -348,51 +241,10 @@ fn text(line: &BatchLine) -> String {
         || "OptionalLong.empty".into(),
         |at| format!("OptionalLong[{at}]"),
     );
-    let mut text = format!(
+    format!(
         "baseOffset: {base_offset} lastOffset: {last_offset} count: {count} baseSequence: {base_sequence} lastSequence: {last_sequence} \
          producerId: {producer_id} producerEpoch: {producer_epoch} partitionLeaderEpoch: {leader_epoch} isTransactional: {transactional} \
          isControl: {control} deleteHorizonMs: {horizon} position: {position} {timestamp_type}: {max_timestamp} size: {size} \
          magic: {magic} compresscodec: {compression} crc: {crc} isvalid: {valid}"
-    );
-    for record in line.records.iter().flatten() {
-        text += "\n";
-        text += &record_text(record, timestamp_type);
-    }
-    if let Some(error) = &line.error {
-        text += &format!("\n| unreadable: {error}");
-    }
-    text
-}
-
-fn record_text(record: &RecordLine, timestamp_type: &str) -> String {
-    let RecordLine {
-        offset,
-        timestamp,
-        key_size,
-        value_size,
-        sequence,
-        header_keys,
-        ..
-    } = record;
-    let keys = escaped(&header_keys.join(",")).into_owned();
-    let mut text = format!(
-        "| offset: {offset} {timestamp_type}: {timestamp} keySize: {key_size} valueSize: {value_size} sequence: {sequence} \
-         headerKeys: [{keys}]"
-    );
-    text += &record
-        .control
-        .as_ref()
-        .map(|control| format!(" {control}"))
-        .unwrap_or_default();
-    text += &record
-        .key
-        .as_ref()
-        .map(|key| format!(" key: {}", key.shown()))
-        .unwrap_or_default();
-    text += &record
-        .payload
-        .as_ref()
-        .map(|payload| format!(" payload: {}", payload.shown()))
-        .unwrap_or_default();
-    text
+    )
 }

@@ -49,6 +49,11 @@ impl Sink {
     }
 
     fn text(&mut self, line: &str) -> Result {
-        writeln!(self.out, "{}", visible::escaped_lines(line)).map_err(CliError::Output)
+        self.put_escaped(&visible::escaped_lines(line))
+    }
+
+    /// Writes lines in the selected format that have no hidden characters.
+    pub fn put_escaped(&mut self, lines: &str) -> Result {
+        writeln!(self.out, "{lines}").map_err(CliError::Output)
     }
 }

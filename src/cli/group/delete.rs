@@ -14,6 +14,8 @@ use crate::outcome::{Outcome, conclude};
 use crate::output::{Format, note};
 use klamm_base::ErrorCode;
 use klamm_client::Client;
+use klamm_client::group::describe::GroupDescription;
+use klamm_client::group::many::{Groups, PerGroup};
 use klamm_client::jobs::deletion_warning;
 use klamm_client::name::NameOrPattern;
 use klamm_network::connection::ClientError;
@@ -67,18 +69,28 @@ impl Delete {
         if groups.is_empty() && !format.is_json() {
             note("There are no groups.");
         }
-        for group in &groups {
-            if let Ok(Some(warning)) = timeout(TIMEOUT, dropped_jobs(client, group)).await {
-                confirm_warning(&warning, "Delete the group?", yes).await?;
-            }
+        let (names, asked) = (
+            Vec::from_iter(groups.iter().map(String::as_str)),
+            client.groups(),
+        );
+        let described = timeout(TIMEOUT, asked.describe(&names))
+            .await
+            .unwrap_or_default();
+        let warnings = timeout(TIMEOUT, dropped_jobs(&asked, &described)).await;
+        for warning in warnings.unwrap_or_default() {
+            confirm_warning(&warning, "Delete the group?", yes).await?;
         }
+        let results = match self.dry_run {
+            true => asked
+                .describe(&names)
+                .await
+                .into_iter()
+                .map(check_deletion)
+                .collect(),
+            false => asked.delete(&names).await,
+        };
         let mut outcomes = Vec::new();
-        for group in groups {
-            let result = if self.dry_run {
-                check_deletion(client, &group).await
-            } else {
-                client.delete_group(&group).await
-            };
+        for (group, result) in groups.iter().cloned().zip(results) {
             let result = match result {
                 Ok(()) => Ok(Deleted {
                     deleted: !self.dry_run,
@@ -116,26 +128,39 @@ impl Delete {
 }
 
 /// Fails if the group does not exist, or has members.
-async fn check_deletion(client: &Client, group: &str) -> Result<(), ClientError> {
-    if client.describe_group(group).await?.is_active() {
-        return Err(ClientError::refused(
-            format!("group {group}"),
+fn check_deletion(described: Result<GroupDescription, ClientError>) -> Result<(), ClientError> {
+    match described? {
+        group if group.is_active() => Err(ClientError::refused(
+            format!("group {}", group.group),
             ErrorCode::NonEmptyGroup,
-        ));
+        )),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
-/// `None` also if the group cannot be deleted. The deletion then says why.
-async fn dropped_jobs(client: &Client, group: &str) -> Option<String> {
-    let description = client.describe_group(group).await.ok()?;
-    if !description.is_share() || description.is_active() {
-        return None;
+/// There is no warning for a group that cannot be deleted. The deletion then says why.
+async fn dropped_jobs(asked: &Groups<'_>, described: &PerGroup<GroupDescription>) -> Vec<String> {
+    let queues = Vec::from_iter(
+        described
+            .iter()
+            .flatten()
+            .filter(|it| it.is_share() && !it.is_active()),
+    );
+    if queues.is_empty() {
+        return Vec::new();
     }
-    match client.group_progress(&description).await {
-        Ok(rows) => deletion_warning(group, &rows),
-        Err(error) => Some(format!(
-            "the jobs of group {group} cannot be counted: {error}"
-        )),
-    }
+    let rows = asked
+        .progress(&queues)
+        .await
+        .unwrap_or_else(|error| vec![Err(error); queues.len()]);
+    let warnings = queues
+        .iter()
+        .zip(rows)
+        .filter_map(|(GroupDescription { group, .. }, rows)| match rows {
+            Ok(rows) => deletion_warning(group, &rows),
+            Err(error) => Some(format!(
+                "the jobs of group {group} cannot be counted: {error}"
+            )),
+        });
+    warnings.collect()
 }

@@ -15,10 +15,11 @@ use klamm_base::lag::Age;
 use klamm_base::metrics::clients::Report;
 use klamm_base::visible::escaped;
 use klamm_client::Client;
-use klamm_client::coordinator::Coordinated;
+use klamm_client::doctor::GroupDiagnosis;
 use klamm_client::doctor::Listed;
 use klamm_client::group::describe::GroupMember;
 use klamm_client::group::lag::{Progress, total, unaccepted, unknown};
+use klamm_client::group::progress::WithProgress;
 use klamm_client::name::NameOrPattern;
 use klamm_client::words::{duration, list, plural};
 
@@ -149,10 +150,28 @@ impl Describe {
             false => Vec::new(),
         };
         let (mut described, mut errors) = (Vec::new(), Vec::new());
-        for group in &groups {
-            match describe(client, group, &reports).await {
-                Ok(one) => described.push(self.asked_for(one)),
-                Err(error) => errors.push(error),
+        let (names, asked) = (
+            Vec::from_iter(groups.iter().map(String::as_str)),
+            client.groups(),
+        );
+        let found = asked.describe_with_progress(&names).await?;
+        let complete = Vec::from_iter(found.iter().flatten());
+        let mut diagnoses = asked.diagnose(&complete).await.into_iter();
+        for (name, found) in names.iter().zip(found) {
+            match found {
+                Ok(found) => {
+                    let coordinator = asked
+                        .coordinator_of(name)
+                        .and_then(|id| client.address_of(id));
+                    let one = describe(
+                        found,
+                        or_dash(coordinator),
+                        diagnoses.next().flatten(),
+                        &reports,
+                    );
+                    described.push(self.asked_for(one));
+                }
+                Err(error) => errors.push(explain(client, name, error).await),
             }
         }
         if groups.is_empty() && !format.is_json() {
@@ -243,13 +262,12 @@ impl Describe {
     }
 }
 
-async fn describe(client: &Client, group: &str, reports: &[Report]) -> Result<Described> {
-    let description = match client.describe_group(group).await {
-        Ok(description) => description,
-        Err(error) => return Err(explain(client, group, error).await),
-    };
-    let offsets = client.group_progress(&description).await?;
-    let diagnosis = client.diagnose_group(group).await;
+fn describe(
+    (description, offsets): WithProgress,
+    coordinator: String,
+    diagnosis: Option<GroupDiagnosis>,
+    reports: &[Report],
+) -> Described {
     let row = |progress: Progress| Row {
         age: LagSeconds::new(
             progress
@@ -259,16 +277,12 @@ async fn describe(client: &Client, group: &str, reports: &[Report]) -> Result<De
         ),
         progress,
     };
-    Ok(Described {
+    Described {
         group: description.group,
         state: description.state,
         group_type: description.group_type,
         assignor: description.assignor,
-        coordinator: client
-            .coordinator(Coordinated::Group(group))
-            .await?
-            .address()
-            .to_string(),
+        coordinator,
         total_lag: total(&offsets),
         unknown_partitions: unknown(&offsets),
         age: LagSeconds::new(
@@ -287,7 +301,7 @@ async fn describe(client: &Client, group: &str, reports: &[Report]) -> Result<De
         ),
         offsets: Some(offsets.into_iter().map(row).collect()),
         problems: diagnosis.map(|it| it.findings),
-    })
+    }
 }
 
 fn offsets_table(rows: &[Row]) -> String {

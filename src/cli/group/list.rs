@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
 use crate::connect::existing_topic;
@@ -18,9 +17,6 @@ use klamm_client::group::lag::{progress, total, unknown};
 use klamm_client::name::NameOrPattern;
 use klamm_client::words::plural;
 use klamm_network::connection::ClientError;
-
-/// Groups whose offsets are requested at the same time.
-const AT_ONCE: usize = 32;
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -93,15 +89,9 @@ impl List {
         if self.topic.is_some() {
             return format.print(&rows, || table(&rows));
         }
-        let lags = lags(client, rows.iter().map(|row| &*row.group)).await?;
+        let lags = lags(client, &rows).await?;
         for (row, lag) in rows.iter_mut().zip(lags) {
-            row.lag = match &*row.group_type {
-                "share" => {
-                    let offsets = client.share_offsets(&row.group).await.unwrap_or_default();
-                    offsets.lags.into_values().reduce(|a, b| a + b)
-                }
-                _ => lag,
-            };
+            row.lag = lag;
         }
         format.print(&rows, || table(&rows))
     }
@@ -140,11 +130,8 @@ fn row(listed: ListedGroup) -> Row {
 /// or that were just deleted, are left out.
 async fn readers_of(client: &Client, topic: &str, rows: Vec<Row>) -> Result<Vec<Row>> {
     existing_topic(client, topic).await?;
-    let described = rows.iter().map(async |row| {
-        let description = client.describe_group(&row.group).await?;
-        client.group_progress(&description).await
-    });
-    let described: Vec<_> = stream::iter(described).buffered(AT_ONCE).collect().await;
+    let names = Vec::from_iter(rows.iter().map(|row| &*row.group));
+    let described = client.groups().describe_with_progress(&names).await?;
     let mut readers = Vec::new();
     let mut unknown_partitions = 0;
     for (row, offsets) in rows.into_iter().zip(described) {
@@ -156,7 +143,7 @@ async fn readers_of(client: &Client, topic: &str, rows: Vec<Row>) -> Result<Vec<
                     | ErrorCode::GroupIdNotFound,
                 ..
             }) => continue,
-            offsets => offsets?,
+            described => described?.1,
         };
         offsets.retain(|it| it.topic == topic);
         if !offsets.is_empty() {
@@ -171,18 +158,34 @@ async fn readers_of(client: &Client, topic: &str, rows: Vec<Row>) -> Result<Vec<
 
 /// The lag of each group. A group whose offsets cannot be read has none, like a group without
 /// offsets.
-async fn lags<'a>(
-    client: &Client,
-    groups: impl Iterator<Item = &'a str>,
-) -> Result<Vec<Option<i64>>> {
-    let offsets =
-        groups.map(async |group| client.committed_offsets(group).await.unwrap_or_default());
-    let offsets: Vec<_> = stream::iter(offsets).buffered(AT_ONCE).collect().await;
-    let partitions: BTreeSet<_> = offsets.iter().flat_map(BTreeMap::keys).cloned().collect();
+async fn lags(client: &Client, rows: &[Row]) -> Result<Vec<Option<i64>>> {
+    let is_share = |row: &Row| row.group_type == "share";
+    let names = |wanted: bool| {
+        Vec::from_iter(
+            rows.iter()
+                .filter(|it| is_share(it) == wanted)
+                .map(|it| &*it.group),
+        )
+    };
+    let (groups, shares, others) = (client.groups(), names(true), names(false));
+    let (shares, others) = tokio::join!(
+        groups.share_offsets(&shares),
+        groups.committed_offsets(&others)
+    );
+    let partitions: BTreeSet<_> = others
+        .iter()
+        .flatten()
+        .flat_map(BTreeMap::keys)
+        .cloned()
+        .collect();
     let bounds = known_bounds(client, partitions).await?;
-    let mut unknown_partitions = 0;
-    let lags = Vec::from_iter(offsets.iter().map(|committed| {
-        let rows = progress(&[], committed, &bounds);
+    let (mut shares, mut others, mut unknown_partitions) =
+        (shares.into_iter(), others.into_iter(), 0);
+    let lags = Vec::from_iter(rows.iter().map(|row| {
+        if is_share(row) {
+            return shares.next()?.ok()?.lags.into_values().reduce(|a, b| a + b);
+        }
+        let rows = progress(&[], &others.next()?.ok()?, &bounds);
         unknown_partitions += unknown(&rows);
         total(&rows)
     }));

@@ -96,7 +96,11 @@ struct Chosen {
 async fn chosen_groups(client: &Client, wanted: &[NameOrPattern], all: bool) -> Result<Chosen> {
     let mut chosen = Chosen::default();
     if !all && !wanted.iter().any(NameOrPattern::is_pattern) {
-        chosen.groups.extend(wanted.iter().map(ToString::to_string));
+        let mut seen = HashSet::new();
+        let names = wanted.iter().map(ToString::to_string);
+        chosen
+            .groups
+            .extend(names.filter(|it| seen.insert(it.clone())));
         return Ok(chosen);
     }
     let listed = client.list_groups().await?;

@@ -24,6 +24,7 @@ use super::connect::{Connect, missing_target};
 use super::error::{CliError, Result};
 use super::output::{Format, note};
 use super::runtime;
+use crate::partitioner::PartitionerOption;
 use crate::when;
 use klamm_base::ErrorCode;
 use klamm_base::config::topic::DELIVERY_DELAY_MAX;
@@ -75,10 +76,12 @@ pub struct ProduceArgs {
     /// Text that means null, as a line or as its key
     #[arg(long, value_name = "TEXT")]
     null_marker: Option<String>,
-    /// Partition of all records [default: chosen by the key, as in the Java client; without a key,
+    /// Partition of all records [default: where the existing records have the key; without a key,
     /// a new one for each batch]
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
+    #[command(flatten)]
+    partitioner: PartitionerOption,
     /// Ignore the partitions in JSON lines
     #[arg(long)]
     ignore_partitions: bool,
@@ -205,6 +208,10 @@ impl ProduceArgs {
         let is_json = self.input == FormName::Json;
         let schemas = self.schemas.open(&self.connect, &self.topic, is_json);
         let (encoder, lookup) = runtime::unless_interrupted(schemas).await?;
+        if !is_json && io::stderr().is_terminal() {
+            runtime::unless_interrupted(self.schemas.mention_encode(&self.connect, &self.topic))
+                .await?;
+        }
         if self.files.is_empty() && io::stdin().is_terminal() && io::stderr().is_terminal() {
             note("Each line is one record. Ctrl-D ends the input.");
         }
@@ -243,7 +250,21 @@ impl ProduceArgs {
     }
 
     async fn open(&self, client: &Arc<Client>) -> Result<(Producer, Deliveries)> {
-        match Producer::open(client.clone(), &self.topic, self.options()).await {
+        let mut options = self.options();
+        let has_keys =
+            self.key.is_some() || self.key_separator.is_some() || self.input == FormName::Json;
+        let creates = options.auto_create;
+        if has_keys
+            && self.partition.is_none()
+            && let Ok(topic) = client.topic(&self.topic, creates).await
+        {
+            options.partitioner = self
+                .partitioner
+                .of(client, &topic)
+                .await
+                .unwrap_or_default();
+        }
+        match Producer::open(client.clone(), &self.topic, options).await {
             Err(ClientError::Refused {
                 code: ErrorCode::UnknownTopicOrPartition,
                 ..
@@ -351,6 +372,7 @@ impl ProduceArgs {
             batch_bytes: self.batch_size,
             linger: self.linger_ms,
             auto_create: self.allow_auto_topic_creation,
+            ..ProducerOptions::default()
         }
     }
 

@@ -1,8 +1,10 @@
 //! The options that choose the schemas of keys and values.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
+use tokio::time::timeout;
 
 use crate::connect::{Connect, RegistryOptions};
 use crate::error::{CliError, Result};
@@ -103,6 +105,22 @@ impl Schemas {
             encoder.set(part, encoding);
         }
         Ok((encoder, is_json.then(|| Lookup::new(registry, topic))))
+    }
+
+    /// For a person who may not know that the topic has a schema. Kafka has no registry, so errors are normal.
+    pub async fn mention_encode(&self, connect: &Connect, topic: &str) -> Result {
+        const TIMEOUT: Duration = Duration::from_millis(500);
+        let subject = Part::Value.subject(topic);
+        if !self.encodes(Part::Value)
+            && let Ok(registry) = connect.registry(&self.registry)
+            && let Ok(Ok(subjects)) = timeout(TIMEOUT, registry.subjects_with(&subject)).await
+            && subjects.contains(&subject)
+        {
+            note(format!(
+                "warning: {topic} has the schema {subject}, but the values are written as they are; --encode converts JSON to that schema"
+            ));
+        }
+        Ok(())
     }
 
     fn chosen(&self, part: Part) -> Chosen {

@@ -4,27 +4,28 @@ use clap::Args;
 use serde_json::json;
 
 use crate::connect::meant_partitions;
+use crate::connect::{Connect, RegistryOptions};
 use crate::error::{CliError, Result};
+use crate::filter::FilterOptions;
 use crate::group::explain;
 use crate::output::{Format, Table, note, or_dash};
 use crate::partitions::TopicPartitions;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::words::argument;
 use klamm_client::Client;
-use klamm_client::jobs::{PendingJob, PendingJobs, SkippedJob};
+use klamm_client::jobs::{MOST_LISTED, PendingJob, PendingJobs, SkippedJob};
 use klamm_client::times;
 use klamm_client::words::plural;
 
-const MOST_LISTED: u16 = 10_000;
-
 #[derive(Args)]
 #[command(
-    after_help = "The list begins with the jobs for which most others of their key wait. It ends with the scheduled jobs, the earliest first. Jobs that only wait for their turn are left out.
+    after_help = "The list begins with the jobs for which most others of their key wait. It ends with the scheduled jobs, the earliest first. Jobs that only wait for their turn are left out. A filter needs the right to read the topics.
 
 'klamm consume TOPIC --partition N --offset OFFSET --max-messages 1' shows a job.
 
 Examples:
   klamm share pending workers
+  klamm share pending workers --key 4711
   klamm share pending workers --topic jobs:3 --limit 1000 --output json"
 )]
 pub struct Pending {
@@ -37,6 +38,10 @@ pub struct Pending {
     /// List at most this many scheduled jobs, and as many others
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=i64::from(MOST_LISTED)))]
     limit: u16,
+    #[command(flatten)]
+    filter: FilterOptions,
+    #[command(flatten)]
+    registry: RegistryOptions,
 }
 
 #[derive(Args)]
@@ -75,7 +80,11 @@ async fn require_share_group(client: &Client, group: &str) -> Result {
 }
 
 impl Pending {
-    pub async fn run(self, client: &Client, format: Format) -> Result {
+    pub async fn run(self, connect: &Connect, format: Format) -> Result {
+        let (client, mut selection) = (
+            &connect.client(),
+            self.filter.selection(connect, &self.registry, None)?,
+        );
         require_share_group(client, &self.group).await?;
         let mut chosen = Vec::new();
         if !self.topic.is_empty() {
@@ -83,9 +92,18 @@ impl Pending {
         }
         chosen.sort();
         let is_wanted = |it: &TopicPartition| chosen.is_empty() || chosen.binary_search(it).is_ok();
-        let pending = client
-            .pending_jobs(&self.group, is_wanted, self.limit)
-            .await?;
+        let limit = if selection.is_some() {
+            MOST_LISTED
+        } else {
+            self.limit
+        };
+        let mut pending = client.pending_jobs(&self.group, is_wanted, limit).await?;
+        if selection.is_some() {
+            pending
+                .read_records(client.clone(), selection.as_mut())
+                .await?;
+            pending.keep_page(0, self.limit.into());
+        }
         format.print(&pending, || table(&pending))?;
         if !format.is_json() {
             self.add_notes(&pending);
@@ -98,8 +116,7 @@ impl Pending {
     }
 
     fn add_notes(&self, pending: &PendingJobs) {
-        let listed = (pending.unfinished.len() + pending.scheduled.len()) as i64;
-        let omitted = pending.unfinished_count + pending.scheduled_count - listed;
+        let omitted = pending.omitted();
         if omitted > 0 {
             let jobs = plural(omitted, "job");
             note(format!(

@@ -45,8 +45,10 @@ enum ShareCommand {
 pub fn run(args: ShareArgs) -> Result {
     let (client, format) = (args.connect.client(), args.format);
     match args.command {
-        ShareCommand::Pending(command) => runtime::run(command.run(&client, format)),
+        ShareCommand::Pending(command) => runtime::run(command.run(&args.connect, format)),
         ShareCommand::Skip(command) => runtime::run(command.run(&client, format)),
-        ShareCommand::Redrive(command) => runtime::run_to_the_end(command.run(client, format)),
+        ShareCommand::Redrive(command) => {
+            runtime::run_to_the_end(command.run(&args.connect, format))
+        }
     }
 }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use clap::Args;
 
 use crate::connect::existing_topic;
+use crate::connect::{Connect, RegistryOptions};
 use crate::error::{CliError, Result};
+use crate::filter::FilterOptions;
 use crate::outcome::tell_failures;
 use crate::output::{Format, note};
 use crate::runtime::{interrupted, unless_interrupted};
@@ -17,6 +19,7 @@ use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_client::consumer::DECOMPRESSED_LIMIT;
 use klamm_client::redrive::{self, RedriveError, RedriveOptions, Summary, TOPIC_KEY};
+use klamm_client::search::Selection;
 use klamm_client::words::plural;
 
 #[derive(Args)]
@@ -28,9 +31,11 @@ The command commits its progress in the group klamm-redrive-GROUP, whose offsets
 dead letters, and those that had to be skipped. After a run was killed or has failed, the next one sends no record twice
 if it starts within producer.id.expiration.ms (1 day). Of two runs at once, one stops.
 
+With a filter, the other dead letters stay for a later run. --since and --until select by the time at which a job failed.
+
 Examples:
   klamm share redrive workers
-  klamm share redrive workers --execute"
+  klamm share redrive workers --key 4711 --since yesterday --execute"
 )]
 pub struct Redrive {
     /// Share group whose dead letters are sent back
@@ -56,12 +61,20 @@ pub struct Redrive {
     /// Send back the jobs that were skipped with `klamm share skip`, instead of the failed ones
     #[arg(long)]
     skipped_jobs: bool,
+    #[command(flatten)]
+    filter: FilterOptions,
+    #[command(flatten)]
+    registry: RegistryOptions,
 }
 
 impl Redrive {
-    pub async fn run(self, client: Arc<Client>, format: Format) -> Result {
+    pub async fn run(self, connect: &Connect, format: Format) -> Result {
+        let (client, selection) = (
+            connect.client(),
+            self.filter.selection(connect, &self.registry, None)?,
+        );
         let from = unless_interrupted(self.dead_letter_topic(&client)).await?;
-        let Some(mut run) = unless_interrupted(self.open(client, &from)).await? else {
+        let Some(mut run) = unless_interrupted(self.open(client, &from, selection)).await? else {
             let summary = Summary {
                 from,
                 executed: self.execute,
@@ -88,7 +101,12 @@ impl Redrive {
     }
 
     /// `None` if the group has never had a dead letter, so that klamm has not created their topic.
-    async fn open(&self, client: Arc<Client>, from: &str) -> Result<Option<redrive::Redrive>> {
+    async fn open(
+        &self,
+        client: Arc<Client>,
+        from: &str,
+        selection: Option<Selection>,
+    ) -> Result<Option<redrive::Redrive>> {
         let is_own = dead_letter_topic(&self.group, None).is_some_and(|name| name == from);
         let topic = match client.topic(from, false).await {
             Err(error) if is_own && error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
@@ -108,6 +126,7 @@ impl Redrive {
             forget_skipped: self.forget_skipped,
             read_max_bytes: DECOMPRESSED_LIMIT,
             skipped_jobs: self.skipped_jobs,
+            selection,
         };
         let run = redrive::Redrive::open(client, &topic, options).await;
         run.map(Some).map_err(explained)
@@ -168,6 +187,7 @@ async fn finish(run: &mut redrive::Redrive) -> Result {
 fn explained(error: RedriveError) -> CliError {
     match error {
         RedriveError::Client(error) => error.into(),
+        RedriveError::Registry(error) => error.into(),
         RedriveError::Deleted(_) => CliError::failed_with_tip(
             error.to_string(),
             "run the same command again to continue after them",

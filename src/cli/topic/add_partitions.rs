@@ -1,9 +1,12 @@
 //! `klamm topic add-partitions`.
 
+use std::collections::HashSet;
+
 use clap::Args;
 use serde::Serialize;
 
-use crate::connect::existing_topic;
+use crate::choice::confirm_growth;
+use crate::connect::existing_topics;
 use crate::error::Result;
 use crate::outcome::{Outcome, conclude};
 use crate::output::Format;
@@ -12,7 +15,7 @@ use klamm_client::words::plural;
 
 #[derive(Args)]
 #[command(
-    after_help = "After the change, producers send many keys to other partitions. Existing records are not moved, so one key can have records in two partitions. If one of the topics does not exist, none is changed.
+    after_help = "This is 'klamm topic alter --partitions' for several topics, with a number to add instead of the total. After the change, producers send many keys to other partitions. Existing records are not moved, so one key can have records in two partitions. If one of the topics does not exist, none is changed.
 
 Examples:
   klamm topic add-partitions orders --num 3
@@ -28,6 +31,9 @@ pub struct AddPartitions {
     /// Validate only; change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask if keys move to other partitions
+    #[arg(long, short)]
+    yes: bool,
 }
 
 #[derive(Serialize)]
@@ -40,28 +46,37 @@ impl AddPartitions {
     pub async fn run(self, client: &Client, format: Format) -> Result {
         // Checks all topics before changing any. Otherwise a user who corrects a name and repeats
         // the command would add partitions to the others twice.
-        let mut topics = Vec::new();
-        for name in &self.topics {
-            topics.push((
-                name,
-                existing_topic(client, name).await?.partitions.len() as i32,
-            ));
-        }
-        let mut outcomes = Vec::new();
-        for (name, before) in topics {
-            let partitions = before.saturating_add(self.num);
-            let result = client
-                .create_partitions(name, partitions, self.dry_run)
-                .await;
-            let result = result.map(|()| Grown {
-                partitions_before: before,
-                partitions,
-            });
-            outcomes.push(Outcome {
-                name: name.clone(),
-                result,
-            });
-        }
+        let mut seen = HashSet::new();
+        let names = Vec::from_iter(
+            self.topics
+                .iter()
+                .map(String::as_str)
+                .filter(|it| seen.insert(*it)),
+        );
+        let counts = existing_topics(client, &names)
+            .await?
+            .into_iter()
+            .map(|it| it.partitions.len() as i32);
+        let topics = Vec::from_iter(
+            names
+                .iter()
+                .zip(counts)
+                .map(|(name, before)| (*name, before, before.saturating_add(self.num))),
+        );
+        confirm_growth(client, &topics, self.yes || self.dry_run).await?;
+        let totals = Vec::from_iter(topics.iter().map(|(name, _, total)| (*name, *total)));
+        let results = topics
+            .iter()
+            .zip(client.grow_topics(&totals, self.dry_run).await?);
+        let outcomes = Vec::from_iter(results.map(
+            |(&(name, partitions_before, partitions), result)| Outcome {
+                name: name.to_owned(),
+                result: result.map(|()| Grown {
+                    partitions_before,
+                    partitions,
+                }),
+            },
+        ));
         conclude(format, "topics", outcomes, |name, grown| {
             let (has, partitions) = (
                 if self.dry_run { "would have" } else { "has" },

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::choice::confirm_changes;
+use crate::choice::{confirm_changes, confirm_growth};
 use crate::connect::existing_topic;
 use crate::error::{CliError, Result};
 use crate::output::Format;
@@ -33,7 +33,7 @@ pub struct Alter {
     /// Validate only; change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask if the change deletes records
+    /// Do not ask if the change deletes records or moves keys
     #[arg(long, short)]
     yes: bool,
 }
@@ -46,7 +46,7 @@ struct Altered<'a> {
 
 impl Alter {
     pub async fn run(self, client: &Client, format: Format) -> Result {
-        existing_topic(client, &self.topic).await?;
+        let before = existing_topic(client, &self.topic).await?.partitions.len() as i32;
         let set = self.config.iter().map(|s| ConfigChange::Set {
             name: s.key.clone(),
             value: s.value.clone(),
@@ -58,10 +58,16 @@ impl Alter {
         let changes: Vec<ConfigChange> = set.chain(delete).collect();
         // Validates the number of partitions first, because a configuration change could not be
         // undone.
-        if let Some(partitions) = self.partitions.filter(|_| !changes.is_empty()) {
+        if let Some(partitions) = self.partitions {
             client
                 .create_partitions(&self.topic, partitions, true)
                 .await?;
+            confirm_growth(
+                client,
+                &[(&self.topic, before, partitions)],
+                self.yes || self.dry_run,
+            )
+            .await?;
         }
         if !changes.is_empty() {
             let resource = ConfigResource::Topic(self.topic.clone());

@@ -59,7 +59,7 @@ enum TopicCommand {
     /// Show the first and last offsets of partitions, or the offset at a time
     Offsets(offsets::Offsets),
     /// Copy the records of a topic to another one, in this cluster or another
-    Copy(copy::Copy),
+    Copy(Box<copy::Copy>),
     /// Delete the oldest records of partitions, up to an offset
     DeleteRecords(delete_records::DeleteRecords),
     /// Bring a topic back from the backup, as it was at an earlier time
@@ -67,10 +67,10 @@ enum TopicCommand {
 }
 
 pub fn run(args: TopicArgs) -> Result {
-    let client = args.connect.client();
     if let TopicCommand::Copy(command) = args.command {
-        return runtime::run_to_the_end(command.run(client, args.format));
+        return runtime::run_to_the_end(command.run(&args.connect, args.format));
     }
+    let client = args.connect.client();
     runtime::run(async {
         let (client, format) = (&*client, args.format);
         match args.command {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -37,6 +38,8 @@ pub struct ConsumerOptions {
     /// Decoding of a response stops when its records take this much memory. The rest is fetched
     /// again.
     pub decoded_max_bytes: usize,
+    /// The same for the number of records of one partition.
+    pub max_records: usize,
 }
 
 impl Default for ConsumerOptions {
@@ -49,6 +52,7 @@ impl Default for ConsumerOptions {
             partition_max_bytes: 1 << 20,
             batch_max_bytes: DECOMPRESSED_LIMIT,
             decoded_max_bytes: usize::MAX,
+            max_records: usize::MAX,
         }
     }
 }
@@ -170,6 +174,31 @@ pub(crate) async fn fetch(
     Ok(rows)
 }
 
+/// One fetch from a known leader, without retries. Also returns the end of the readable records. `None` if it brings
+/// no records, for whatever reason.
+pub fn fetch_once<'a>(
+    client: &'a Client,
+    (leader, id): (BrokerId, TopicId),
+    (partition, position): (TopicPartition, Offset),
+    options: &'a ConsumerOptions,
+) -> BoxFuture<'a, Option<(Fetched, Offset)>> {
+    Box::pin(async move {
+        let ids = BTreeMap::from([(partition.topic.clone(), id)]);
+        let wanted = [(partition, position)];
+        let rows = fetch(client, leader, options, StrBytes::default(), &wanted, &ids).await;
+        let (partition, data) = rows.ok()?.pop().filter(|(_, data)| data.error_code == 0)?;
+        let end = match options.isolation {
+            IsolationLevel::ReadUncommitted => data.high_watermark,
+            IsolationLevel::ReadCommitted => data.last_stable_offset,
+        };
+        let mut room = options.decoded_max_bytes;
+        Some((
+            read(&partition, position, data, options, &mut room).ok()??,
+            end,
+        ))
+    })
+}
+
 /// The approximate memory of a decoded record, in bytes.
 pub fn memory_of(record: &Record) -> usize {
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
@@ -183,17 +212,19 @@ fn records_from(
     position: Offset,
     batch: &owned::DecodedBatch,
     room: &mut usize,
+    most: usize,
 ) -> Result<(Vec<Record>, Offset), String> {
     let mut records = Vec::new();
-    for record in batch.records() {
+    for record in batch.record_refs() {
         let record = record.map_err(|error| error.to_string())?;
         let offset = record.offset;
         if offset < position {
             continue;
         }
+        let record = batch.own(&record);
         *room = room.saturating_sub(memory_of(&record));
         records.push(record);
-        if *room == 0 {
+        if *room == 0 || records.len() == most {
             return Ok((records, offset + 1));
         }
     }
@@ -229,7 +260,7 @@ pub(crate) fn read(
             epochs.add(batch.header.base_offset, batch.header.leader_epoch);
             match aborted.skips(&batch) {
                 true => Ok((Vec::new(), batch.header.next_offset())),
-                false => records_from(position, &batch, room),
+                false => records_from(position, &batch, room, options.max_records - records.len()),
             }
         });
         match taken {
@@ -242,7 +273,7 @@ pub(crate) fn read(
             Err(_) if next > position => break,
             Err(reason) => return Err(damaged(format!("at offset {next}: {reason}"))),
         }
-        if *room == 0 {
+        if *room == 0 || records.len() == options.max_records {
             break;
         }
     }

@@ -45,9 +45,16 @@ pub(crate) fn error(
     offset: Offset,
     data: &PartitionData,
 ) -> ClientError {
+    let (end, remedy) = (
+        data.high_watermark,
+        REMEDY.trim_end_matches(" at the source"),
+    );
+    let why = format!(
+        "it ends at offset {end}, but its broker sends no records from offset {offset} on. {remedy}"
+    );
     ClientError::refused_with(
         format!("partition {partition}"),
         ErrorCode::RequestTimedOut,
-        Some(&no_records_from(offset, data.high_watermark)),
+        Some(&why),
     )
 }

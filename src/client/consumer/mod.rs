@@ -21,7 +21,9 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-pub use self::fetch::{ConsumerOptions, DECOMPRESSED_LIMIT, Epochs, Fetched, memory_of};
+pub use self::fetch::{
+    ConsumerOptions, DECOMPRESSED_LIMIT, Epochs, Fetched, fetch_once, memory_of,
+};
 use self::fetch::{fetch, read};
 pub use self::late::{PATIENT_WAIT, are_records_late, is_no_records, no_records_from};
 pub use self::truncation::Position;
@@ -237,8 +239,9 @@ impl Consumer {
             .keys()
             .map(|partition| partition.topic.clone())
             .collect();
-        for name in names {
-            let topic = self.client.topic(&name, false).await?;
+        let all = Vec::from_iter(names.iter().map(|it| &**it));
+        for (name, topic) in names.iter().cloned().zip(self.client.topics(&all).await) {
+            let topic = topic?;
             for partition in &topic.partitions {
                 let key = TopicPartition::new(name.clone(), partition.partition);
                 if let Some(reading) = self.partitions.get_mut(&key) {

@@ -1,151 +1,244 @@
-//! Copies records to the same partitions of another topic, and continues an interrupted copy.
+//! Copies records to another topic, and continues an interrupted copy.
+//!
+//! Invariant: a checkpoint is taken only while every sent record is acknowledged, and no record of an earlier run is left to compare.
 
-pub mod catch_up;
-pub mod resume;
+mod catch_up;
+mod conversion;
+mod error;
+mod resume;
+mod schema_ids;
 pub mod takeover;
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::{BoxFuture, LocalBoxFuture};
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 
-use self::catch_up::source_consumer;
-use self::resume::{Checkpoint, Copied, UnderWay};
-use super::cluster::Client;
-use super::consumer::Polled;
-use super::producer::Producer;
-use super::producer::accumulator::NewRecord;
+pub use self::conversion::Conversion;
+pub use self::error::CopyError;
+pub use self::resume::Checkpoint;
+use self::resume::Copied;
+pub use self::schema_ids::SchemaIds;
+use crate::bounds::Bounds;
+use crate::offsets::IsolationLevel;
+use crate::producer::accumulator::NewRecord;
+use crate::producer::{Deliveries, Delivery, Producer};
+use crate::{Client, Consumer};
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_network::connection::ClientError;
-use klamm_protocol::record::owned::Record;
 
-#[derive(Debug, thiserror::Error)]
-pub enum CopyError {
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error("records of {0} were deleted before they were read")]
-    Deleted(TopicPartition),
-    #[error(
-        "an unclean election has removed the records of {0} from offset {1}, and the copy may have some of them"
-    )]
-    Truncated(TopicPartition, Offset),
+/// Returned instead of an `async fn`, which would be compiled in the unoptimized crate that awaits it.
+type Step<'a, T> = LocalBoxFuture<'a, Result<T, CopyError>>;
+
+/// A topic of a cluster, with the offsets of its partitions at the start of a run.
+pub struct Side {
+    pub client: Arc<Client>,
+    pub bounds: BTreeMap<TopicPartition, Bounds>,
 }
 
-/// Progress of one partition.
-#[derive(Debug)]
-pub struct Partition {
-    /// The next record to copy.
-    pub position: Offset,
-    /// Copying ends before this offset of the source.
-    pub end: Offset,
-    pub copied: Copied,
-    pub under_way: UnderWay,
-    /// The latest checkpoint, if it is not committed yet.
-    pub checkpoint: Option<Checkpoint>,
+pub struct Run {
+    consumer: Consumer,
+    conversion: Conversion,
+    producer: Producer,
+    deliveries: Deliveries,
+    copied: Copied,
+    /// The next record of each source partition, and the end of what this run knows of each target partition.
+    reached: Checkpoint,
+    /// Copying ends before these offsets of the source.
+    ends: BTreeMap<i32, Offset>,
+    under_way: u64,
+    failure: Option<ClientError>,
+    /// The records that the target has acknowledged.
+    pub records: u64,
 }
 
-impl Partition {
-    /// Moves the checkpoint past the copies that the target has deleted since. `begin` is the offset
-    /// of the first record in `copied`.
-    // Not an `async fn`, which would be compiled in the unoptimized crate that awaits it.
-    pub fn skip_deleted<'a>(
-        &'a mut self,
-        here: &'a Arc<Client>,
-        from: TopicPartition,
-        begin: Offset,
-    ) -> BoxFuture<'a, Result<(), CopyError>> {
+impl Run {
+    /// `from` has all partitions of both topics. It moves past copies that the target has deleted since. Sends nothing.
+    pub fn open<'a>(
+        source: Side,
+        target: Side,
+        from: &'a mut Checkpoint,
+        mut conversion: Conversion,
+        (producer, deliveries): (Producer, Deliveries),
+    ) -> Step<'a, Self> {
         Box::pin(async move {
-            let deleted = self.checkpoint.map_or(0, |it| begin - it.target) as usize;
-            let range = (self.position, self.end);
-            if deleted > 0
-                && let Some(source) =
-                    catch_up::after_deleted(here, from, range, deleted, &self.copied).await?
+            let begin = |(to, log): (&TopicPartition, &Bounds)| {
+                (
+                    to.clone(),
+                    (from.targets[&to.partition].max(log.earliest), log.latest),
+                )
+            };
+            let unknown = target
+                .bounds
+                .iter()
+                .map(begin)
+                .filter(|(_, (begin, end))| begin < end);
+            let copied = catch_up::copied(&target.client, unknown.collect()).await?;
+            let pairs = source.bounds.iter().zip(target.bounds.values());
+            for ((partition, ours), theirs) in
+                pairs.filter(|_| source.bounds.len() == target.bounds.len())
             {
-                self.position = source;
-                self.checkpoint = Some(Checkpoint {
-                    source,
-                    target: begin,
-                });
+                let number = partition.partition;
+                let range = (
+                    from.sources[&number].clamp(ours.earliest, ours.latest),
+                    ours.latest,
+                );
+                if let Ok(deleted @ 1..) = usize::try_from(theirs.earliest - from.targets[&number])
+                    && let Some(offset) = catch_up::after_deleted(
+                        &source.client,
+                        &mut conversion,
+                        partition.clone(),
+                        range,
+                        deleted,
+                        &copied,
+                    )
+                    .await?
+                {
+                    from.sources.insert(number, offset);
+                    from.targets.insert(number, theirs.earliest);
+                }
             }
-            Ok(())
+            let position = |partition: &TopicPartition, log: &Bounds| {
+                from.sources[&partition.partition].clamp(log.earliest, log.latest)
+            };
+            let open = source
+                .bounds
+                .iter()
+                .filter(|(it, log)| position(it, log) < log.latest);
+            let mut consumer = conversion::consumer(&source.client, IsolationLevel::ReadCommitted);
+            consumer.assign(open.map(|(it, log)| (it.clone(), position(it, log))));
+            let ends = |side: &Side| {
+                side.bounds
+                    .iter()
+                    .map(|(it, log)| (it.partition, log.latest))
+                    .collect()
+            };
+            let reached = Checkpoint {
+                sources: source
+                    .bounds
+                    .iter()
+                    .map(|(it, log)| (it.partition, position(it, log)))
+                    .collect(),
+                targets: ends(&target),
+            };
+            let ends = ends(&source);
+            Ok(Self {
+                consumer,
+                conversion,
+                producer,
+                deliveries,
+                copied,
+                reached,
+                ends,
+                under_way: 0,
+                failure: None,
+                records: 0,
+            })
         })
     }
-}
 
-/// Sends all records that are not copied yet. Ends early if the producer accepts no more; its
-/// delivery results contain the reason.
-// Not an `async fn`, which would be compiled in the unoptimized crate that awaits it.
-pub fn feed<'a>(
-    here: &'a Arc<Client>,
-    source: &'a str,
-    producer: Producer,
-    partitions: &'a RefCell<BTreeMap<i32, Partition>>,
-) -> LocalBoxFuture<'a, Result<(), CopyError>> {
-    Box::pin(send_records(here, source, producer, partitions))
-}
-
-async fn send_records(
-    here: &Arc<Client>,
-    source: &str,
-    producer: Producer,
-    partitions: &RefCell<BTreeMap<i32, Partition>>,
-) -> Result<(), CopyError> {
-    let mut consumer = source_consumer(here);
-    let open: Vec<_> = partitions
-        .borrow()
-        .iter()
-        .filter(|(_, partition)| partition.position < partition.end)
-        .map(|(number, p)| (TopicPartition::new(source, *number), p.position))
-        .collect();
-    consumer.assign(open);
-    while !consumer.is_empty() {
-        let fetched = match consumer.poll().await? {
-            Polled::Records(fetched) => fetched,
-            Polled::OutOfRange { partition, .. } => return Err(CopyError::Deleted(partition)),
-            Polled::Truncated { partition, end, .. } => {
-                return Err(CopyError::Truncated(partition, end.offset));
-            }
-        };
-        let number = fetched.partition.partition;
-        let with = |change: &mut dyn FnMut(&mut Partition) -> bool| {
-            let mut partitions = partitions.borrow_mut();
-            change(partitions.get_mut(&number).expect("it was assigned"))
-        };
-        for record in fetched.records {
-            let next = record.offset + 1;
-            let is_wanted = with(&mut |p| {
-                let is_wanted = next <= p.end && !p.copied.contains(&record);
-                if is_wanted {
-                    p.under_way.send();
-                }
-                is_wanted
-            });
-            if is_wanted && !producer.send(Some(number), new_record(record)).await {
-                return Ok(());
-            }
-            with(&mut |p| {
-                p.position = next.min(p.end);
-                true
-            });
-        }
-        let is_done = with(&mut |p| {
-            p.position = fetched.position.min(p.end);
-            p.under_way.mark(p.position);
-            p.position == p.end
-        });
-        if is_done {
-            consumer.remove(&fetched.partition);
-        }
+    /// The offsets of the source that are not read yet.
+    pub fn remaining(&self) -> u64 {
+        let positions = self.reached.sources.values();
+        self.ends
+            .values()
+            .zip(positions)
+            .map(|(end, position)| (end - position) as u64)
+            .sum()
     }
-    Ok(())
-}
 
-fn new_record(record: Record) -> NewRecord {
-    NewRecord {
-        timestamp: record.timestamp,
-        key: record.key,
-        value: record.value,
-        headers: record.headers,
+    /// Sends the records of one fetch. Returns whether there are more. If it is cancelled, only [`Self::settle`] may follow.
+    pub fn step(&mut self) -> Step<'_, bool> {
+        Box::pin(async move {
+            while let Some(Some(delivery)) = self.deliveries.next().now_or_never() {
+                self.note(delivery);
+            }
+            if self.consumer.is_empty() || self.failure.is_some() {
+                return Ok(false);
+            }
+            let fetched = conversion::next(&mut self.consumer).await?;
+            let number = fetched.partition.partition;
+            let end = self.ends[&number];
+            let records = self
+                .conversion
+                .apply(&fetched.partition, fetched.records, end)
+                .await?;
+            let position = self
+                .reached
+                .sources
+                .get_mut(&number)
+                .expect("it was assigned");
+            for (target, record) in records {
+                let next = record.offset + 1;
+                if !self.copied.take(number, target, &record) {
+                    let record = NewRecord {
+                        timestamp: record.timestamp,
+                        key: record.key,
+                        value: record.value,
+                        headers: record.headers,
+                    };
+                    if !self.producer.send(Some(target), record).await {
+                        return Ok(false);
+                    }
+                    self.under_way += 1;
+                }
+                *position = next;
+            }
+            *position = fetched.position.min(end);
+            if *position == end {
+                self.consumer.remove(&fetched.partition);
+            }
+            Ok(true)
+        })
+    }
+
+    /// Waits for the results of all sent records. `None` while records of an earlier run are left to compare.
+    pub fn settle(&mut self) -> Step<'_, Option<Checkpoint>> {
+        Box::pin(async move {
+            while self.under_way > 0 {
+                let delivery = self
+                    .deliveries
+                    .next()
+                    .await
+                    .expect("each record is reported");
+                self.note(delivery);
+            }
+            if let Some(error) = &self.failure {
+                return Err(CopyError::Rejected(error.clone()));
+            }
+            let may_move = self.conversion.may_move();
+            let mut open = self
+                .reached
+                .sources
+                .iter()
+                .filter(|(number, position)| **position < self.ends[number]);
+            let is_comparing =
+                open.any(|(number, _)| self.copied.is_compared_with(*number, may_move));
+            Ok((!is_comparing).then(|| self.reached.clone()))
+        })
+    }
+
+    fn note(
+        &mut self,
+        Delivery {
+            partition,
+            records,
+            result,
+        }: Delivery,
+    ) {
+        self.under_way -= records as u64;
+        match result {
+            Ok(delivered) => {
+                self.records += records as u64;
+                // A batch that the target already had has no offset. An earlier end only means more to compare.
+                if delivered.base_offset >= 0 {
+                    self.reached
+                        .targets
+                        .insert(partition, delivered.base_offset + records as i64);
+                }
+            }
+            Err(error) => drop(self.failure.get_or_insert(error)),
+        }
     }
 }

@@ -1,10 +1,10 @@
 //! Determines where an interrupted copy continues. Pure.
 //!
-//! A [`Checkpoint`] pairs an offset of the source with one of the target. Records that were copied
-//! after the last checkpoint follow it in the target, in the same order. The source's records are
-//! compared with them until the first missing one.
+//! A [`Checkpoint`] pairs offsets of the source with offsets of the target. Records that were copied after the last
+//! checkpoint follow it in the target. The records of each source partition are compared with them, until the first
+//! one that is missing in that target partition.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use twox_hash::XxHash3_128;
@@ -12,50 +12,64 @@ use twox_hash::XxHash3_128;
 use klamm_base::ids::Offset;
 use klamm_protocol::record::owned::Record;
 
-/// Every record of the source before `source` is in the target, before `target`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Every selected record before `sources` is in the target, before `targets`. Both are by partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checkpoint {
-    pub source: Offset,
-    pub target: Offset,
+    pub sources: BTreeMap<i32, Offset>,
+    pub targets: BTreeMap<i32, Offset>,
 }
 
-/// Fingerprints of the target's records after the last checkpoint.
+/// The records of the target after the last checkpoint.
 #[derive(Debug, Default)]
-pub struct Copied(VecDeque<u128>);
+pub struct Copied {
+    /// How often each fingerprint occurs, by partition of the target. It has no empty maps.
+    counts: BTreeMap<i32, HashMap<u128, u32>>,
+    /// The pairs of a source and a target partition for which a record was missing.
+    ended: BTreeSet<(i32, i32)>,
+}
 
 impl Copied {
-    /// Adds the target's records in their order.
-    pub fn push(&mut self, record: &Record) {
-        self.0.push_back(fingerprint(record));
+    pub fn push(&mut self, target: i32, record: &Record) {
+        *self
+            .counts
+            .entry(target)
+            .or_default()
+            .entry(fingerprint(record))
+            .or_default() += 1;
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Whether the target has this record. Unlike [`Self::take`], it changes nothing.
+    pub fn has(&self, target: i32, record: &Record) -> bool {
+        self.counts
+            .get(&target)
+            .is_some_and(|it| it.contains_key(&fingerprint(record)))
     }
 
-    /// Whether the target has this record. Unlike [`Self::contains`], it changes nothing.
-    pub fn has(&self, record: &Record) -> bool {
-        self.0.contains(&fingerprint(record))
-    }
-
-    /// Whether a record of the source was copied. Call it for the records in their order. After the
-    /// first missing record, all others are missing. The target may contain other records in
-    /// between.
-    pub fn contains(&mut self, record: &Record) -> bool {
-        if self.0.is_empty() {
+    /// Whether a record of the source was copied. Call it for the records in their order.
+    pub fn take(&mut self, source: i32, target: i32, record: &Record) -> bool {
+        let Some(counts) = self
+            .counts
+            .get_mut(&target)
+            .filter(|_| !self.ended.contains(&(source, target)))
+        else {
             return false;
+        };
+        let fingerprint = fingerprint(record);
+        match counts.get_mut(&fingerprint) {
+            None => return !self.ended.insert((source, target)),
+            Some(1) => drop(counts.remove(&fingerprint)),
+            Some(count) => *count -= 1,
         }
-        let wanted = fingerprint(record);
-        match self.0.iter().position(|copied| *copied == wanted) {
-            Some(at) => {
-                self.0.drain(..=at);
-                true
-            }
-            None => {
-                self.0.clear();
-                false
-            }
+        if counts.is_empty() {
+            self.counts.remove(&target);
         }
+        true
+    }
+
+    /// Whether later records of a source partition may still be found. Without `may_move`, they keep their partition.
+    pub fn is_compared_with(&self, source: i32, may_move: bool) -> bool {
+        let mut targets = self.counts.keys().filter(|it| may_move || **it == source);
+        targets.any(|target| !self.ended.contains(&(source, *target)))
     }
 }
 
@@ -76,45 +90,6 @@ fn fingerprint(record: &Record) -> u128 {
     hasher.finish_128()
 }
 
-/// Finds checkpoints among the records of one partition that are in flight.
-#[derive(Debug, Default)]
-pub struct UnderWay {
-    sent: u64,
-    acknowledged: u64,
-    /// Offset of the source after this many records.
-    marks: VecDeque<(u64, Offset)>,
-}
-
-impl UnderWay {
-    pub fn send(&mut self) {
-        self.sent += 1;
-    }
-
-    /// All records of the source before this offset have been sent.
-    pub fn mark(&mut self, source: Offset) {
-        self.marks.push_back((self.sent, source));
-    }
-
-    /// The target has acknowledged `count` more records, the first at `base_offset`; −1 if that is
-    /// unknown.
-    pub fn acknowledge(&mut self, records: u64, base_offset: Offset) -> Option<Checkpoint> {
-        let before = self.acknowledged;
-        self.acknowledged += records;
-        let mut newest = None;
-        while let Some((sent, source)) = self
-            .marks
-            .pop_front_if(|(sent, _)| *sent <= self.acknowledged)
-        {
-            // Others may write between two batches, so only positions within this batch are known.
-            if sent > before && base_offset >= 0 {
-                let target = base_offset + (sent - before) as i64;
-                newest = Some(Checkpoint { source, target });
-            }
-        }
-        newest
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -129,49 +104,26 @@ mod tests {
     #[test]
     fn copied_records_are_recognized_up_to_the_first_new_one() {
         let mut copied = Copied::default();
-        for value in ["a", "a", "somebody else's", "b"] {
-            copied.push(&record(value));
+        for value in ["a", "a", "somebody else's", "b", "c"] {
+            copied.push(0, &record(value));
         }
-        let source = ["a", "a", "b", "a", "b"].map(|value| copied.contains(&record(value)));
+        let source = ["a", "a", "b", "a", "c"].map(|value| copied.take(0, 0, &record(value)));
         assert_eq!(source, [true, true, true, false, false]);
+        assert!(!copied.is_compared_with(0, true) && !copied.is_compared_with(1, false));
+        assert!(copied.is_compared_with(1, true) && copied.take(1, 0, &record("c")));
     }
 
     #[test]
     fn fingerprints_tell_fields_apart() {
         let one = Record {
             key: Some("a".into()),
-            value: None,
             ..Record::default()
         };
-        let other = Record {
-            key: None,
-            value: Some("a".into()),
-            ..Record::default()
-        };
-        assert_ne!(fingerprint(&one), fingerprint(&other));
+        assert_ne!(fingerprint(&one), fingerprint(&record("a")));
         let later = Record {
             timestamp: 1,
             ..one.clone()
         };
         assert_ne!(fingerprint(&one), fingerprint(&later));
-    }
-
-    #[test]
-    fn checkpoints_pair_offsets_within_acknowledged_batches() {
-        let mut under_way = UnderWay::default();
-        for source in [10, 25, 40] {
-            under_way.send();
-            under_way.send();
-            under_way.mark(source);
-        }
-        assert_eq!(under_way.acknowledge(1, 100), None);
-        assert_eq!(
-            under_way.acknowledge(4, 101),
-            Some(Checkpoint {
-                source: 25,
-                target: 104
-            })
-        );
-        assert_eq!(under_way.acknowledge(1, -1), None, "the place is not known");
     }
 }

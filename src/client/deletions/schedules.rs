@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::timeout;
 
 use super::retention::{CONFIGS, Retention};
@@ -16,7 +15,6 @@ use klamm_network::connection::ClientError;
 
 /// The count of records must still be in time.
 const TIMEOUT: Duration = Duration::from_secs(3);
-const GROUPS_AT_ONCE: usize = 16;
 
 /// The offsets that a change concerns in each partition. `None` if they are unknown.
 pub(super) type Concerned = BTreeMap<TopicPartition, Option<Range<Offset>>>;
@@ -54,9 +52,13 @@ impl Client {
     }
 
     async fn all_share_offsets(&self) -> Result<Vec<ShareOffsets>, ClientError> {
-        let groups = stream::iter(self.share_groups().await?);
-        let asking = groups.map(|group| async move { self.share_offsets(&group).await });
-        asking.buffer_unordered(GROUPS_AT_ONCE).try_collect().await
+        let groups = self.share_groups().await?;
+        let names = Vec::from_iter(groups.iter().map(String::as_str));
+        self.groups()
+            .share_offsets(&names)
+            .await
+            .into_iter()
+            .collect()
     }
 }
 

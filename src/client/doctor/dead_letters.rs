@@ -75,6 +75,7 @@ impl Diagnosis {
             .filter(|it| with_new.contains(it.topic.as_str()))
         {
             let options = RedriveOptions {
+                selection: None,
                 group: queue.group.to_string(),
                 execute: false,
                 forget_skipped: false,

@@ -1,23 +1,25 @@
 //! Lists and deletes groups.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use kafka_protocol::error::ParseResponseErrorCode;
 use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use kafka_protocol::messages::{
-    DeleteGroupsRequest, DeleteGroupsResponse, ListGroupsRequest, OffsetDeleteRequest,
-    OffsetDeleteResponse,
+    DeleteGroupsRequest, ListGroupsRequest, OffsetDeleteRequest, OffsetDeleteResponse,
 };
 
-use super::group_id;
+use super::many::{Groups, PerGroup, Rows, only};
+use super::{group_id, group_ids};
 use crate::cluster::{Client, topic_name};
 use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
 use klamm_base::ids::{BrokerId, TopicPartition};
 use klamm_base::tasks::try_join_all;
-use klamm_network::connection::ClientError;
+use klamm_network::connection::{ClientError, Connection};
 
 /// A group in the coordinator's list. Old brokers send no state and type.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,16 +70,7 @@ impl Client {
 
     /// Deletes a group without members, with its offsets.
     pub async fn delete_group(&self, group: &str) -> Result<(), ClientError> {
-        let request = |_| DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
-        let check = |response: &DeleteGroupsResponse| {
-            response
-                .results
-                .iter()
-                .try_for_each(|row| refused(group, row.error_code, row.error_message.as_deref()))
-        };
-        self.ask_coordinator(Coordinated::Group(group), i16::MAX, request, check)
-            .await
-            .map(drop)
+        only(self.groups().delete(&[group]).await)
     }
 
     /// Deletes committed offsets of a group. The group must not be subscribed to the topics.
@@ -118,6 +111,31 @@ impl Client {
         }
         Ok(rows)
     }
+}
+
+impl Groups<'_> {
+    pub fn delete<'a>(&'a self, groups: &'a [&'a str]) -> BoxFuture<'a, PerGroup<()>> {
+        Box::pin(self.ask(groups, &delete))
+    }
+}
+
+fn delete<'a>(
+    connection: Arc<Connection>,
+    groups: Vec<&'a str>,
+) -> BoxFuture<'a, Result<Rows<()>, ClientError>> {
+    Box::pin(async move {
+        let request = DeleteGroupsRequest::default().with_groups_names(group_ids(&groups));
+        let rows = connection
+            .send(&request)
+            .await?
+            .results
+            .into_iter()
+            .map(|row| {
+                let result = refused(&row.group_id, row.error_code, row.error_message.as_deref());
+                (row.group_id.to_string(), result)
+            });
+        Ok(rows.collect())
+    })
 }
 
 pub(super) fn refused(group: &str, code: i16, message: Option<&str>) -> Result<(), ClientError> {

@@ -5,9 +5,10 @@ pub mod admin;
 pub mod assignor;
 pub mod describe;
 pub mod lag;
+pub mod many;
 pub mod member;
 pub mod offsets;
-mod progress;
+pub mod progress;
 pub mod protocol;
 pub mod reset;
 pub mod share_offsets;
@@ -18,4 +19,8 @@ use kafka_protocol::protocol::StrBytes;
 /// Converts a group id for requests.
 pub fn group_id(group: &str) -> GroupId {
     StrBytes::from_string(group.to_owned()).into()
+}
+
+fn group_ids(groups: &[&str]) -> Vec<GroupId> {
+    groups.iter().map(|it| group_id(it)).collect()
 }

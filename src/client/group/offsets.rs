@@ -1,6 +1,7 @@
 //! Reads and commits the offsets of a group.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -13,13 +14,15 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::group_id;
+use super::many::{Groups, PerGroup, Rows, only};
 use crate::cluster::{Client, topic_name};
 use crate::consumer::Position;
 use crate::coordinator::Coordinated;
 use crate::leaders::PerPartition;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, Offset, TopicPartition};
-use klamm_network::connection::ClientError;
+use klamm_base::tasks::try_join_all;
+use klamm_network::connection::{ClientError, Connection};
 use klamm_protocol::conditional_commit::{EXPECTED_TAG, expectation};
 use klamm_protocol::events::RESET_TAG;
 
@@ -104,95 +107,7 @@ impl Client {
         &'a self,
         group: &'a str,
     ) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, CommittedOffset>, ClientError>> {
-        Box::pin(async move {
-            let request = |version| {
-                if version >= GROUPS {
-                    let group = OffsetFetchRequestGroup::default()
-                        .with_group_id(group_id(group))
-                        .with_topics(None)
-                        .with_member_epoch(-1);
-                    OffsetFetchRequest::default().with_groups(vec![group])
-                } else {
-                    OffsetFetchRequest::default()
-                        .with_group_id(group_id(group))
-                        .with_topics(None)
-                }
-            };
-            let refused = |code: i16| match code.err() {
-                None => Ok(()),
-                Some(code) => Err(ClientError::refused(
-                    format!("offsets of group {group}"),
-                    code,
-                )),
-            };
-            let check = |response: &kafka_protocol::messages::OffsetFetchResponse| {
-                refused(response.error_code)?;
-                response
-                    .groups
-                    .iter()
-                    .try_for_each(|group| refused(group.error_code))
-            };
-            let response = self
-                .ask_coordinator::<OffsetFetchRequest>(
-                    Coordinated::Group(group),
-                    NAMES,
-                    request,
-                    check,
-                )
-                .await?;
-            let mut committed = BTreeMap::new();
-            let mut add = |topic: &str,
-                           partition: i32,
-                           offset: Offset,
-                           leader_epoch,
-                           metadata: Option<StrBytes>,
-                           code: i16| {
-                let partition = TopicPartition::new(topic, partition);
-                if let Some(code) = code.err() {
-                    return Err(ClientError::refused(
-                        format!("offset of group {group} in {partition}"),
-                        code,
-                    ));
-                }
-                if offset >= 0 {
-                    let metadata = metadata.map(|text| text.to_string()).unwrap_or_default();
-                    committed.insert(
-                        partition,
-                        CommittedOffset {
-                            offset,
-                            leader_epoch,
-                            metadata,
-                        },
-                    );
-                }
-                Ok(())
-            };
-            for topic in response.groups.into_iter().flat_map(|group| group.topics) {
-                for p in topic.partitions {
-                    add(
-                        &topic.name,
-                        p.partition_index,
-                        p.committed_offset,
-                        p.committed_leader_epoch,
-                        p.metadata,
-                        p.error_code,
-                    )?;
-                }
-            }
-            for topic in response.topics {
-                for p in topic.partitions {
-                    add(
-                        &topic.name,
-                        p.partition_index,
-                        p.committed_offset,
-                        p.committed_leader_epoch,
-                        p.metadata,
-                        p.error_code,
-                    )?;
-                }
-            }
-            Ok(committed)
-        })
+        Box::pin(async move { only(self.groups().committed_offsets(&[group]).await) })
     }
 
     /// Commits offsets of a group. Returns the result for each partition.
@@ -348,6 +263,103 @@ impl Client {
         }
         Ok(rows)
     }
+}
+
+pub type Committed = BTreeMap<TopicPartition, CommittedOffset>;
+
+impl Groups<'_> {
+    pub fn committed_offsets<'a>(
+        &'a self,
+        groups: &'a [&'a str],
+    ) -> BoxFuture<'a, PerGroup<Committed>> {
+        Box::pin(self.ask(groups, &fetch_offsets))
+    }
+}
+
+/// The responses of the two layouts have fields of the same names, in different types.
+macro_rules! committed_in {
+    ($group:expr, $row:expr) => {{
+        let partitions = $row.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|it| {
+                let offset = CommittedOffset {
+                    offset: it.committed_offset,
+                    leader_epoch: it.committed_leader_epoch,
+                    metadata: it.metadata.as_deref().unwrap_or_default().to_owned(),
+                };
+                (
+                    TopicPartition::new(&**topic.name, it.partition_index),
+                    offset,
+                    it.error_code,
+                )
+            })
+        });
+        (
+            $group.to_string(),
+            committed(&$group, $row.error_code, partitions),
+        )
+    }};
+}
+
+fn fetch_offsets<'a>(
+    connection: Arc<Connection>,
+    groups: Vec<&'a str>,
+) -> BoxFuture<'a, Result<Rows<Committed>, ClientError>> {
+    Box::pin(async move {
+        let version = connection.version_at_most::<OffsetFetchRequest>(NAMES)?;
+        if version < GROUPS {
+            let request = |group: &&str| {
+                OffsetFetchRequest::default()
+                    .with_group_id(group_id(group))
+                    .with_topics(None)
+            };
+            let requests = Vec::from_iter(groups.iter().map(request));
+            let sending = requests
+                .iter()
+                .map(|it| connection.send_version(it, version));
+            let responses = try_join_all(Vec::from_iter(sending)).await?;
+            return Ok(groups
+                .iter()
+                .zip(responses)
+                .map(|(group, it)| committed_in!(group, it))
+                .collect());
+        }
+        let wanted = groups.iter().map(|group| {
+            OffsetFetchRequestGroup::default()
+                .with_group_id(group_id(group))
+                .with_topics(None)
+                .with_member_epoch(-1)
+        });
+        let request = OffsetFetchRequest::default().with_groups(wanted.collect());
+        let rows = connection.send_version(&request, version).await?.groups;
+        Ok(rows
+            .iter()
+            .map(|row| committed_in!(row.group_id, row))
+            .collect())
+    })
+}
+
+fn committed(
+    group: &str,
+    code: i16,
+    partitions: impl Iterator<Item = (TopicPartition, CommittedOffset, i16)>,
+) -> Result<Committed, ClientError> {
+    if let Some(code) = code.err() {
+        return Err(ClientError::refused(
+            format!("offsets of group {group}"),
+            code,
+        ));
+    }
+    let mut all = Committed::new();
+    for (partition, offset, code) in partitions {
+        if let Some(code) = code.err() {
+            return Err(ClientError::refused(
+                format!("offset of group {group} in {partition}"),
+                code,
+            ));
+        }
+        all.extend((offset.offset >= 0).then_some((partition, offset)));
+    }
+    Ok(all)
 }
 
 /// Whether the request must be sent again to the current coordinator.

@@ -1,6 +1,7 @@
 //! Reads, sets and deletes the start offsets of a share group.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use kafka_protocol::messages::alter_share_group_offsets_request::{
@@ -8,14 +9,15 @@ use kafka_protocol::messages::alter_share_group_offsets_request::{
 };
 use kafka_protocol::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup;
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DeleteShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest,
-    DescribeShareGroupOffsetsResponse,
 };
 
 use super::admin::refused;
 use super::group_id;
+use super::many::{Groups, PerGroup, Rows, only};
 use super::offsets::CommittedOffset;
 use crate::cluster::{Client, topic_name};
 use crate::coordinator::Coordinated;
@@ -24,7 +26,7 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::lag::HeldRecords;
 use klamm_base::unaccepted::Totals;
-use klamm_network::connection::ClientError;
+use klamm_network::connection::{ClientError, Connection};
 use klamm_protocol::share::{QueueDetails, RestoredFrom};
 use klamm_protocol::share_state::Unaccepted;
 
@@ -55,57 +57,7 @@ impl Client {
         &'a self,
         group: &'a str,
     ) -> BoxFuture<'a, Result<ShareOffsets, ClientError>> {
-        Box::pin(async move {
-            let wanted = DescribeShareGroupOffsetsRequestGroup::default()
-                .with_group_id(group_id(group))
-                .with_topics(None);
-            let request =
-                |_| DescribeShareGroupOffsetsRequest::default().with_groups(vec![wanted.clone()]);
-            let check = |response: &DescribeShareGroupOffsetsResponse| {
-                response.groups.iter().try_for_each(|row| {
-                    refused(group, row.error_code, row.error_message.as_deref())?;
-                    row.topics
-                        .iter()
-                        .flat_map(|it| &it.partitions)
-                        .try_for_each(|it| refused(group, it.error_code, None))
-                })
-            };
-            let response = self
-                .ask_coordinator(Coordinated::Group(group), i16::MAX, request, check)
-                .await?;
-            let mut offsets = ShareOffsets::default();
-            for topic in response.groups.iter().flat_map(|it| &it.topics) {
-                for row in topic.partitions.iter().filter(|it| it.start_offset >= 0) {
-                    let partition = TopicPartition::new(&**topic.topic_name, row.partition_index);
-                    let details = QueueDetails::of(row).map_err(|_| ClientError::Incomplete {
-                        api: "DescribeShareGroupOffsets",
-                        missing: format!("valid details of partition {partition}"),
-                    })?;
-                    offsets
-                        .lags
-                        .extend((row.lag >= 0).then(|| (partition.clone(), row.lag)));
-                    if let Some(queue) = &details.queue {
-                        offsets.held.insert(partition.clone(), queue.held());
-                    }
-                    if !details.unaccepted.is_empty() {
-                        let totals = Unaccepted::totals(&details.unaccepted);
-                        offsets.unaccepted.insert(partition.clone(), totals);
-                    }
-                    if let Some(source) = details.restored_from {
-                        offsets.restored_from.insert(partition.clone(), *source);
-                    }
-                    offsets.starts.insert(
-                        partition,
-                        CommittedOffset {
-                            offset: row.start_offset,
-                            leader_epoch: row.leader_epoch,
-                            metadata: String::new(),
-                        },
-                    );
-                }
-            }
-            Ok(offsets)
-        })
+        Box::pin(async move { only(self.groups().share_offsets(&[group]).await) })
     }
 
     pub fn set_share_offsets<'a>(
@@ -185,6 +137,76 @@ impl Client {
         });
         Ok(rows.collect())
     }
+}
+
+impl Groups<'_> {
+    pub fn share_offsets<'a>(
+        &'a self,
+        groups: &'a [&'a str],
+    ) -> BoxFuture<'a, PerGroup<ShareOffsets>> {
+        Box::pin(self.ask(groups, &describe_offsets))
+    }
+}
+
+fn describe_offsets<'a>(
+    connection: Arc<Connection>,
+    groups: Vec<&'a str>,
+) -> BoxFuture<'a, Result<Rows<ShareOffsets>, ClientError>> {
+    Box::pin(async move {
+        let wanted = groups.iter().map(|group| {
+            DescribeShareGroupOffsetsRequestGroup::default()
+                .with_group_id(group_id(group))
+                .with_topics(None)
+        });
+        let request = DescribeShareGroupOffsetsRequest::default().with_groups(wanted.collect());
+        let rows = connection.send(&request).await?.groups;
+        Ok(rows
+            .iter()
+            .map(|row| (row.group_id.to_string(), offsets_in(row)))
+            .collect())
+    })
+}
+
+fn offsets_in(group: &DescribeShareGroupOffsetsResponseGroup) -> Result<ShareOffsets, ClientError> {
+    refused(
+        &group.group_id,
+        group.error_code,
+        group.error_message.as_deref(),
+    )?;
+    let mut partitions = group.topics.iter().flat_map(|it| &it.partitions);
+    partitions.try_for_each(|it| refused(&group.group_id, it.error_code, None))?;
+    let mut offsets = ShareOffsets::default();
+    for topic in &group.topics {
+        for row in topic.partitions.iter().filter(|it| it.start_offset >= 0) {
+            let partition = TopicPartition::new(&**topic.topic_name, row.partition_index);
+            let details = QueueDetails::of(row).map_err(|_| ClientError::Incomplete {
+                api: "DescribeShareGroupOffsets",
+                missing: format!("valid details of partition {partition}"),
+            })?;
+            offsets
+                .lags
+                .extend((row.lag >= 0).then(|| (partition.clone(), row.lag)));
+            if let Some(queue) = &details.queue {
+                offsets.held.insert(partition.clone(), queue.held());
+            }
+            if !details.unaccepted.is_empty() {
+                let totals = Unaccepted::totals(&details.unaccepted);
+                offsets.unaccepted.insert(partition.clone(), totals);
+            }
+            if let Some(source) = details.restored_from {
+                offsets.restored_from.insert(partition.clone(), *source);
+            }
+            offsets.starts.insert(
+                partition,
+                CommittedOffset {
+                    offset: row.start_offset,
+                    leader_epoch: row.leader_epoch,
+                    metadata: String::new(),
+                },
+            );
+        }
+    }
+    Ok(offsets)
 }
 
 fn result(code: i16) -> Result<(), ErrorCode> {

@@ -61,7 +61,8 @@ struct Fields<'a> {
     #[serde(borrow)]
     offset: Option<&'a RawValue>,
     partition: Option<i32>,
-    timestamp: Option<TimestampMs>,
+    #[serde(borrow)]
+    timestamp: Option<&'a RawValue>,
     #[serde(borrow)]
     schema_context: Option<&'a RawValue>,
     #[serde(borrow, default, deserialize_with = "present")]
@@ -130,10 +131,15 @@ impl<'a> Object<'a> {
             is_download: in_array && has_position && text.starts_with(br#"{"topic":""#),
         };
         // `consume` writes milliseconds, so the number of digits does not matter.
-        let timestamp = match fields.offset {
-            Some(_) => fields.timestamp,
-            None => fields.timestamp.map(times::millis_of),
-        };
+        let timestamp = fields.timestamp.map(|it| {
+            let millis = it.get().parse().ok();
+            let with_unit =
+                times::millis_of(it.get()).filter(|_| fields.offset.is_none() || millis.is_none());
+            with_unit
+                .or(millis)
+                .ok_or("the timestamp must be a number of seconds or milliseconds since 1970")
+        });
+        let timestamp = timestamp.transpose()?;
         let key = PartFields {
             json: fields.key,
             base64: fields.key_base64,
@@ -287,6 +293,11 @@ fn explained(error: serde_json::Error) -> String {
         Category::Syntax | Category::Eof => format!(
             "this is not valid JSON ({message}); expected an object such as {{\"key\": \"k\", \"value\": \"v\"}}"
         ),
+        _ if message.starts_with("unknown field") => {
+            format!(
+                "{message}; to write each line as the value of a record, leave out --input json"
+            )
+        }
         _ => message,
     }
 }
@@ -369,6 +380,7 @@ mod tests {
     fn timestamps_can_be_in_seconds_unless_written_by_consume() {
         for (line, timestamp) in [
             (r#"{"timestamp": 1714557600}"#, 1_714_557_600_000),
+            (r#"{"timestamp": 1714557600.1239}"#, 1_714_557_600_123),
             (r#"{"timestamp": 1714557600000}"#, 1_714_557_600_000),
             (r#"{"timestamp": 1000}"#, 1000),
             (r#"{"timestamp": 1714557600, "offset": 0}"#, 1_714_557_600),

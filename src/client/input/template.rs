@@ -97,7 +97,7 @@ impl Template {
         }
         let (key, value) = match &self.key_separator {
             None => (self.key.clone(), input),
-            Some(separator) => match find(&input, separator) {
+            Some(separator) => match memchr::memmem::find(&input, separator) {
                 Some(at) => (Some(input.slice(..at)), input.slice(at + separator.len()..)),
                 None if input.trim_ascii().is_empty() => return Ok(None),
                 None => {
@@ -123,10 +123,6 @@ impl Template {
             headers: self.headers_at(now).collect(),
         }
     }
-}
-
-fn find(bytes: &[u8], word: &[u8]) -> Option<usize> {
-    bytes.windows(word.len()).position(|window| window == word)
 }
 
 /// Removes the line end: `\n`, or `\r\n` like Kafka's console producer.

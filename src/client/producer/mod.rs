@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-pub use self::partitioner::partition_for_key;
+pub use self::partitioner::Partitioner;
 
 use self::accumulator::NewRecord;
 pub use self::delivery::{Delivered, Delivery};

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::partitioner::Partitioner;
 use klamm_base::ids::{ProducerEpoch, ProducerId};
 use klamm_protocol::record::compression::Compression;
 
@@ -49,6 +50,7 @@ pub struct ProducerOptions {
     pub linger: Duration,
     /// Lets the broker create the topic if it does not exist.
     pub auto_create: bool,
+    pub partitioner: Partitioner,
 }
 
 impl ProducerOptions {
@@ -66,6 +68,7 @@ impl Default for ProducerOptions {
             batch_bytes: 256 << 10,
             linger: Duration::from_millis(5),
             auto_create: false,
+            partitioner: Partitioner::default(),
         }
     }
 }

@@ -1,10 +1,54 @@
-//! Selects the partition of a record.
-//!
-//! Keys are hashed like in the Java client, so all clients select the same partition for a key
-//! (`BuiltInPartitioner.partitionForKey`, `Utils.murmur2`).
+//! Selects the partition of a record. Pure.
+
+use serde::Serialize;
+
+/// How a family of clients hashes keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Partitioner {
+    /// The Java client (`BuiltInPartitioner.partitionForKey`), franz-go, kafka-python and KafkaJS.
+    #[default]
+    Murmur2,
+    /// librdkafka, and the clients that are built on it.
+    Crc32,
+    /// Sarama and kafka-go.
+    Fnv1a,
+}
+
+impl Partitioner {
+    pub const ALL: [Self; 3] = [Self::Murmur2, Self::Crc32, Self::Fnv1a];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Murmur2 => "murmur2",
+            Self::Crc32 => "crc32",
+            Self::Fnv1a => "fnv1a",
+        }
+    }
+
+    /// The number whose remainder is the partition.
+    pub fn hash(self, key: &[u8]) -> u32 {
+        match self {
+            Self::Murmur2 => (murmur2(key) & i32::MAX) as u32,
+            Self::Crc32 => crc_fast::crc32_iso_hdlc(key),
+            Self::Fnv1a => {
+                let step =
+                    |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
+                (key.iter().fold(0x811c_9dc5, step) as i32).unsigned_abs()
+            }
+        }
+    }
+
+    /// # Panics
+    /// If `partitions` is 0.
+    pub fn partition(self, key: &[u8], partitions: i32) -> i32 {
+        assert!(partitions > 0, "a topic has partitions");
+        (self.hash(key) % partitions as u32) as i32
+    }
+}
 
 /// MurmurHash2 by Austin Appleby, with the seed of the Java client.
-pub fn murmur2(data: &[u8]) -> i32 {
+fn murmur2(data: &[u8]) -> i32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;
     const R: u32 = 24;
@@ -24,15 +68,6 @@ pub fn murmur2(data: &[u8]) -> i32 {
     hash ^= hash >> 13;
     hash = hash.wrapping_mul(M);
     (hash ^ hash >> 15) as i32
-}
-
-/// Returns the partition of a key.
-///
-/// # Panics
-/// If `partitions` is 0.
-pub fn partition_for_key(key: &[u8], partitions: i32) -> i32 {
-    assert!(partitions > 0, "a topic has partitions");
-    (murmur2(key) & i32::MAX) % partitions
 }
 
 /// Selects the same partition for records without a key until a batch is full, then the next one
@@ -95,12 +130,12 @@ mod tests {
     fn key_has_an_existing_partition() {
         for partitions in 1..20 {
             for key in ["", "a", "foobar", "21"] {
-                let partition = partition_for_key(key.as_bytes(), partitions);
+                let partition = Partitioner::Murmur2.partition(key.as_bytes(), partitions);
                 assert!((0..partitions).contains(&partition));
             }
         }
         assert_eq!(
-            partition_for_key(b"foobar", 6),
+            Partitioner::Murmur2.partition(b"foobar", 6),
             (-790_332_482i32 & i32::MAX) % 6
         );
     }
@@ -113,5 +148,14 @@ mod tests {
             .map(|bytes| sticky.next(&[0, 1, 2], *bytes))
             .collect();
         assert_eq!(placed, [1, 1, 2, 0, 1]);
+    }
+
+    #[test]
+    fn hashes_are_the_standard_ones() {
+        assert_eq!(Partitioner::Crc32.hash(b"123456789"), 0xcbf4_3926);
+        assert_eq!(
+            Partitioner::Fnv1a.hash(b"foobar"),
+            (0xbf9c_f968_u32 as i32).unsigned_abs()
+        );
     }
 }

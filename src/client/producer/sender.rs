@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::accumulator::{Accumulator, BatchLimits, NewRecord, SealedBatch};
 use super::delivery::{Delivered, Delivery};
 use super::options::{Acks, Identity, ProducerOptions};
-use super::partitioner::{StickyPartitioner, partition_for_key};
+use super::partitioner::{Partitioner, StickyPartitioner};
 use super::request::produce;
 use crate::cluster::Client;
 use crate::metadata::Topic;
@@ -41,6 +41,7 @@ pub(super) struct Sender {
     /// See [`ProducerOptions::ONE_BATCH`].
     is_one_batch: bool,
     accumulator: Accumulator,
+    partitioner: Partitioner,
     sticky: StickyPartitioner,
     leaders: Leaders,
     clock: Clock,
@@ -101,6 +102,7 @@ impl Sender {
             client,
             acks: options.acks,
             is_one_batch: options.batch_bytes == ProducerOptions::ONE_BATCH,
+            partitioner: options.partitioner,
             sticky: StickyPartitioner::new(options.batch_bytes, start),
             leaders: Leaders::new(&topic),
             topic,
@@ -176,7 +178,9 @@ impl Sender {
     fn push(&mut self, partition: Option<i32>, record: &NewRecord) {
         let partition = match (partition, &record.key) {
             (Some(partition), _) => partition,
-            (None, Some(key)) => partition_for_key(key, self.topic.partitions.len() as i32),
+            (None, Some(key)) => self
+                .partitioner
+                .partition(key, self.topic.partitions.len() as i32),
             (None, None) => self.sticky.next(&self.leaders.available, record.size()),
         };
         match self.failed.clone() {

@@ -67,7 +67,7 @@ pub fn names_schema(record: &Record) -> bool {
     Part::BOTH.into_iter().any(is_framed)
 }
 
-fn framed(record: &Record, part: Part) -> Option<Framed<'_>> {
+pub(crate) fn framed(record: &Record, part: Part) -> Option<Framed<'_>> {
     let bytes = part.pick(&record.key, &record.value).as_deref()?;
     let headers = record.headers.iter();
     let headers = headers.map(|(name, value)| (&**name, value.as_deref()));
@@ -210,7 +210,7 @@ impl Decoder {
     }
 
     /// Counts a record, and warns if it was not decoded.
-    pub(super) fn report(
+    pub(crate) fn report(
         &mut self,
         from: &TopicPartition,
         offset: Offset,

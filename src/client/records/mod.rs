@@ -2,10 +2,12 @@
 
 pub mod choice;
 pub mod decoder;
+pub mod dump;
 pub mod escapes;
 pub mod format;
 pub mod hex;
 pub mod json;
 pub mod json_text;
 pub mod latest;
+pub mod lookup;
 pub mod writer;

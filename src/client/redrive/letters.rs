@@ -10,10 +10,12 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use super::origins::{self, Job, Origins, Skip, read};
+use super::origins::{self, Job, Origins, Skip};
 use super::progress::{Attempt, Progress, RANGES_MAX};
 use super::sending::{Sender, concerns_record, is_refusal};
 use crate::Client;
+use crate::records::lookup::read;
+use crate::search::{SearchError, Selection};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_network::connection::ClientError;
@@ -37,6 +39,8 @@ pub struct RedriveOptions {
     pub read_max_bytes: usize,
     /// Whether to take only the jobs that an operator has skipped. Otherwise these are left out.
     pub skipped_jobs: bool,
+    /// Its times apply to the dead letters, and its other conditions to their records.
+    pub selection: Option<Selection>,
 }
 
 impl RedriveOptions {
@@ -173,21 +177,38 @@ impl DeadLetters {
         &mut self,
         source: &Source,
         letters: &mut VecDeque<Record>,
-    ) -> Result<Portion, ClientError> {
+    ) -> Result<Portion, SearchError> {
         let (mut portion, mut bytes) = (Vec::new(), 0);
         while portion.len() < source.progress.room().max(1)
             && bytes < PORTION_BYTES
             && let Some(letter) = letters.pop_front()
         {
             let offset = letter.offset;
-            let found = match source.progress.can_finish(&(source.next..offset + 1)) {
-                true => self.origins.find(letter).await?,
-                false => Err(Skip::Postponed),
+            let found = match self.find(letter).await? {
+                Err(Skip::NotSelected) => Err(Skip::NotSelected),
+                _ if !source.progress.can_finish(&(source.next..offset + 1)) => {
+                    Err(Skip::Postponed)
+                }
+                found => found,
             };
             bytes += found.as_ref().map_or(0, Job::size);
             portion.push((offset, found));
         }
         Ok(Portion(portion))
+    }
+
+    async fn find(&mut self, letter: Record) -> Result<Result<Job, Skip>, SearchError> {
+        let Some(selection) = &mut self.options.selection else {
+            return Ok(self.origins.find(letter).await?);
+        };
+        if !selection.includes_time(letter.timestamp) {
+            return Ok(Err(Skip::NotSelected));
+        }
+        Ok(match self.origins.find(letter).await? {
+            Ok(job) if !selection.matches(&job.to, &job.record).await? => Err(Skip::NotSelected),
+            Err(Skip::ForGood(_)) if selection.looks_inside() => Err(Skip::NotSelected),
+            found => found,
+        })
     }
 
     /// Also updates the progress if it returns an error. `warn` gets the offset of each skipped
@@ -328,9 +349,11 @@ impl DeadLetters {
         let (why, is_given_up) = match skip {
             Skip::ForNow(why) => (why, self.options.forget_skipped),
             Skip::ForGood(why) => (why.to_owned(), true),
+            Skip::NotSelected => return false,
             Skip::Postponed => {
-                let why =
-                    format!("the progress has the limit of {RANGES_MAX} ranges of skipped letters");
+                let why = format!(
+                    "the progress has the limit of {RANGES_MAX} ranges of skipped or unselected letters; a run without a filter sends them"
+                );
                 (why, false)
             }
         };

@@ -22,6 +22,8 @@ use crate::bounds::bounds;
 use crate::configs::ConfigResource;
 use crate::metadata::Topic;
 use crate::offsets::IsolationLevel;
+use crate::registry::RegistryError;
+use crate::search::SearchError;
 use klamm_base::ErrorCode;
 use klamm_base::config::group::dead_letter_topic;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
@@ -46,6 +48,8 @@ type Step<'a, T> = LocalBoxFuture<'a, Result<T, RedriveError>>;
 pub enum RedriveError {
     #[error(transparent)]
     Client(ClientError),
+    #[error(transparent)]
+    Registry(RegistryError),
     #[error("another redrive of this group is running, so this one has stopped")]
     Overtaken,
     /// The next run continues after them.
@@ -60,6 +64,15 @@ impl From<ClientError> for RedriveError {
         match error.code() {
             Some(CHANGED_MEANWHILE) => Self::Overtaken,
             _ => Self::Client(error),
+        }
+    }
+}
+
+impl From<SearchError> for RedriveError {
+    fn from(error: SearchError) -> Self {
+        match error {
+            SearchError::Client(error) => error.into(),
+            SearchError::Registry(error) => Self::Registry(error),
         }
     }
 }
@@ -247,11 +260,11 @@ async fn sources(
 
 async fn unless<T>(
     interrupt: Pin<&mut dyn Future<Output = ()>>,
-    work: impl Future<Output = Result<T, ClientError>>,
+    work: impl Future<Output = Result<T, impl Into<RedriveError>>>,
 ) -> Result<T, RedriveError> {
     tokio::select! {
         biased;
         () = interrupt => Err(RedriveError::Interrupted),
-        result = work => Ok(result?),
+        result = work => result.map_err(Into::into),
     }
 }

@@ -2,13 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use crate::bounds::bounds;
-use crate::consumer::{ConsumerOptions, Fetched, Polled};
-use crate::offsets::IsolationLevel;
-use crate::producer::partition_for_key;
-use crate::{Client, Consumer};
+use crate::Client;
+use crate::producer::Partitioner;
+use crate::records::lookup::Lookup;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicId, TopicPartition};
 use klamm_base::metadata::uuid64;
@@ -49,17 +46,16 @@ pub enum Skip {
     ForGood(&'static str),
     /// It was not tried, because its result could not be stored.
     Postponed,
+    /// It stays for a run with another filter.
+    NotSelected,
 }
 
 pub struct Origins {
-    client: Arc<Client>,
     /// The id and the number of partitions of each topic that the group reads. Without this limit, a
     /// forged dead letter could make the command write to any topic.
     topics: BTreeMap<Arc<str>, (TopicId, i32)>,
     restored_from: BTreeMap<TopicPartition, RestoredFrom>,
-    /// The next original is often near the last one.
-    last_read: Option<Fetched>,
-    read_max_bytes: usize,
+    originals: Lookup,
 }
 
 impl Origins {
@@ -69,21 +65,19 @@ impl Origins {
         read_max_bytes: usize,
     ) -> Result<Self, ClientError> {
         let offsets = client.share_offsets(group).await?;
+        let names = BTreeSet::from_iter(offsets.starts.into_keys().map(|it| it.topic));
         let mut topics = BTreeMap::new();
-        for name in (offsets.starts)
-            .into_keys()
-            .map(|it| it.topic)
-            .collect::<BTreeSet<_>>()
+        for topic in client
+            .topics(&Vec::from_iter(names.iter().map(|it| &**it)))
+            .await
         {
-            let topic = client.topic(&name, false).await?;
-            topics.insert(name, (topic.id, topic.partitions.len() as i32));
+            let topic = topic?;
+            topics.insert(topic.name.into(), (topic.id, topic.partitions.len() as i32));
         }
         Ok(Self {
-            client: client.clone(),
             topics,
             restored_from: offsets.restored_from,
-            last_read: None,
-            read_max_bytes,
+            originals: Lookup::new(client.clone(), read_max_bytes),
         })
     }
 
@@ -106,7 +100,10 @@ impl Origins {
         if has_copy(&letter) {
             (letter.headers).retain(|(name, _)| !is_header_of_broker(name));
             if to.partition >= count {
-                let by_key = letter.key.as_ref().map(|key| partition_for_key(key, count));
+                let by_key = letter
+                    .key
+                    .as_ref()
+                    .map(|key| Partitioner::default().partition(key, count));
                 to.partition = by_key.unwrap_or(to.partition % count);
             }
             return Ok(Ok(Job { to, record: letter }));
@@ -114,7 +111,7 @@ impl Origins {
         if is_same_topic == Some(false) || to.partition >= count {
             return Ok(Err(Skip::ForGood(REPLACED)));
         }
-        Ok(match self.original(&to, offset).await {
+        Ok(match self.originals.record(&to, offset).await {
             Ok(Some(record)) if is_same_topic.is_none() && record.timestamp > letter.timestamp => {
                 Err(Skip::ForNow(format!(
                     "it has no copy and no topic id, and offset {offset} of {to} is newer than the letter, so it may be another record"
@@ -131,32 +128,6 @@ impl Origins {
             Err(error) if is_unreadable(&error) => Err(Skip::ForNow(error.to_string())),
             Err(error) => return Err(error),
         })
-    }
-
-    async fn original(
-        &mut self,
-        partition: &TopicPartition,
-        offset: Offset,
-    ) -> Result<Option<Record>, ClientError> {
-        let look_up = |read: &Option<Fetched>| {
-            let records = &read
-                .as_ref()
-                .filter(|it| it.partition == *partition)?
-                .records;
-            Some(records[records.binary_search_by_key(&offset, |it| it.offset).ok()?].clone())
-        };
-        if look_up(&self.last_read).is_none() {
-            // A read at the end would wait for ever.
-            let one = std::slice::from_ref(partition);
-            let ends = bounds(&self.client, one, IsolationLevel::ReadUncommitted).await?;
-            if ends
-                .values()
-                .any(|it| (it.earliest..it.latest).contains(&offset))
-            {
-                self.last_read = read(&self.client, partition, offset, self.read_max_bytes).await?;
-            }
-        }
-        Ok(look_up(&self.last_read))
     }
 }
 
@@ -187,28 +158,4 @@ pub(super) fn origin(letter: &Record) -> Option<(TopicPartition, Offset)> {
     let number = header("partition")?.parse().ok();
     let partition = TopicPartition::new(header("topic")?, number.filter(|it| *it >= 0)?);
     Some((partition, header("offset")?.parse().ok()?))
-}
-
-/// The next records from an offset on; `None` if it was deleted.
-pub async fn read(
-    client: &Arc<Client>,
-    partition: &TopicPartition,
-    offset: Offset,
-    max_bytes: usize,
-) -> Result<Option<Fetched>, ClientError> {
-    // The consumer reads ahead, and later requests on its connection wait for that.
-    let mut consumer = Consumer::new(
-        client.clone(),
-        ConsumerOptions {
-            max_wait: Duration::from_millis(1),
-            batch_max_bytes: max_bytes,
-            decoded_max_bytes: max_bytes,
-            ..ConsumerOptions::default()
-        },
-    );
-    consumer.add(partition.clone(), offset);
-    Ok(match consumer.poll().await? {
-        Polled::Records(fetched) => Some(fetched),
-        Polled::OutOfRange { .. } | Polled::Truncated { .. } => None,
-    })
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::letters::is_sent_back;
-use super::origins::{has_copy, origin, read};
+use super::origins::{has_copy, origin};
 use super::{progress_group, sources};
 use crate::Client;
+use crate::records::lookup::read;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_network::connection::ClientError;
 

@@ -53,6 +53,12 @@ impl Registry {
         self.get(&format!("/subjects?deleted={deleted}")).await
     }
 
+    /// The subjects that begin with this text. Some registries return all.
+    pub async fn subjects_with(&self, prefix: &str) -> Result<Vec<String>> {
+        self.get(&format!("/subjects?subjectPrefix={}", encoded(prefix)))
+            .await
+    }
+
     /// Passes the versions of all subjects, or only the latest ones, to `take`.
     pub async fn each_version(
         &self,

@@ -2,7 +2,8 @@
 
 use serde::Deserialize;
 
-use super::{hex, protobuf};
+use super::protobuf;
+use klamm_client::records::hex;
 
 #[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::binary::Binary;
-use super::hex;
-use super::json::{self, Path};
 use klamm_base::ids::{Offset, TimestampMs};
+use klamm_client::records::hex;
+use klamm_client::search::json::{self, Path};
 use klamm_protocol::record::batch::BatchHeader;
 use klamm_protocol::record::compression::Codec;
 use klamm_protocol::record::records::RecordRef;

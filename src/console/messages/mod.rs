@@ -1,16 +1,12 @@
 //! Reads and finds the messages of a topic.
 //!
 //! A page, a search and a step of a live view are the same call: a [`query`] becomes ranges of offsets, the
-//! [`reader`] fetches them, [`scan`] picks records with [`filter`] and [`mod@decoder`], and [`page`] merges them.
+//! [`reader`] fetches them, [`scan`] picks records with the [filter](klamm_client::search) and [`mod@decoder`], and [`page`] merges them.
 //! The node keeps nothing between calls. A download is a series of pages with whole messages.
 
 mod binary;
 mod decoder;
 mod fetch;
-mod filter;
-pub mod hex;
-mod json;
-mod number;
 mod page;
 mod protobuf;
 mod query;
@@ -18,7 +14,6 @@ mod reader;
 mod scan;
 #[cfg(test)]
 mod tests;
-mod text;
 
 use std::sync::Arc;
 use std::time::Duration;

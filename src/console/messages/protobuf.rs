@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use serde::Serialize;
 
-use super::hex;
+use klamm_client::records::hex;
 
 /// The JSON can be several times as long as its message.
 const BYTES_MAX: usize = 4 << 20;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use super::binary::Binary;
-use super::filter::Search;
 use super::page::{Order, Span};
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_client::Client;
 use klamm_client::bounds::{known_bounds, offsets_at};
 use klamm_client::offsets::{IsolationLevel, OffsetSpec, all_found};
+use klamm_client::search::Search;
 use klamm_web::Error;
 
 const LIMIT_MAX: usize = 1000;

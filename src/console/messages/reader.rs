@@ -10,8 +10,6 @@ use parking_lot::Mutex;
 
 use super::decoder::Decoder;
 use super::fetch::Fetch;
-use super::filter::Filter;
-use super::json::Path;
 use super::page::{Lane, Order, Page};
 use super::query::{Extent, Query};
 use super::scan::{Chunk, Scan, Scanner};
@@ -23,6 +21,8 @@ use klamm_client::Client;
 use klamm_client::bounds::bounds;
 use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel;
+use klamm_client::search::Filter;
+use klamm_client::search::json::Path;
 use klamm_web::{Caller, Error, LentClient, Share, StatusCode, Threads};
 
 /// Partitions that are fetched at the same time.

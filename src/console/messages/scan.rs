@@ -9,11 +9,11 @@ use std::ops::{Range, RangeInclusive};
 use bytes::Bytes;
 
 use super::decoder::Decoder;
-use super::filter::{Filter, Shown};
 use super::page::{Found, Lane, Order, Place};
-use super::text::Scratch;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_client::aborted::AbortedTransactions;
+use klamm_client::search::Scratch;
+use klamm_client::search::{Filter, Shown};
 use klamm_protocol::record::batches::{Batch, batches};
 use klamm_protocol::record::compression::{Codec, decompress};
 use klamm_protocol::record::records::{RecordRef, records};
@@ -177,7 +177,8 @@ impl Scanner {
                 raw_key: record.key,
                 key: if has_key { Some(key) } else { record.key },
                 value: if has_value { Some(value) } else { record.value },
-                headers: record.headers,
+                has_schema: has_value,
+                headers: record.headers.iter(),
             };
             filter.matches(&shown, scratch)
         }

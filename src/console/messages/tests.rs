@@ -4,9 +4,9 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::Value;
 
-use super::filter::{Filter, Search};
 use super::page::{Found, Order, Page, Span};
 use super::scan::{Chunk, Scanner};
+use klamm_client::search::{Filter, Search};
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
 

@@ -32,9 +32,3 @@ pub mod timer;
 
 #[cfg(test)]
 mod tests;
-
-/// Whether `klamm share redrive` or `klamm topic copy` stores its progress in this group. Earlier releases committed
-/// it without a retention of its own (decision 0026).
-pub fn is_progress_group(id: &str) -> bool {
-    id.starts_with("klamm-redrive-") || id.starts_with("klamm-copy-to-")
-}

@@ -104,7 +104,8 @@ impl DecodedBatch {
         records(&self.header, &self.body)
     }
 
-    fn own(&self, record: &RecordRef<'_>) -> Record {
+    /// `record` must be one of [`Self::record_refs`].
+    pub fn own(&self, record: &RecordRef<'_>) -> Record {
         let share = |slice: &[u8]| self.body.slice_ref(slice);
         Record {
             offset: record.offset,

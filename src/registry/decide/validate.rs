@@ -23,6 +23,8 @@ struct Side<'a> {
     part: Part,
     strategy: SubjectStrategy,
     verdicts: HashMap<SchemaId, Result<(), String>>,
+    /// The records of a batch usually have the same schema.
+    last_valid: Option<SchemaId>,
     parsed_bytes: usize,
 }
 
@@ -39,6 +41,7 @@ pub fn check(
             part,
             strategy,
             verdicts: HashMap::new(),
+            last_valid: None,
             parsed_bytes: 0,
         })
     };
@@ -96,6 +99,9 @@ impl Side<'_> {
                 "has no schema id; write it with a serializer of the schema registry",
             )));
         };
+        if self.last_valid == Some(id) {
+            return Ok(None);
+        }
         if !self.verdicts.contains_key(&id) {
             let verdict = self.judge(id);
             self.verdicts.insert(id, verdict);
@@ -104,10 +110,9 @@ impl Side<'_> {
             let message = "the batch has too many different schemas; send smaller batches";
             return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
         }
-        Ok(self.verdicts[&id]
-            .as_ref()
-            .err()
-            .map(|it| self.explained(it)))
+        let problem = self.verdicts[&id].as_ref().err();
+        self.last_valid = problem.is_none().then_some(id);
+        Ok(problem.map(|it| self.explained(it)))
     }
 
     fn explained(&self, problem: &str) -> String {

@@ -15,7 +15,7 @@ use super::identities::Identity;
 use super::records::{Outcome, Records, Written};
 use klamm_base::ErrorCode;
 use klamm_base::metadata::TopicImage;
-use klamm_client::producer::partition_for_key;
+use klamm_client::producer::Partitioner;
 use klamm_network::connection::ClientError;
 use klamm_protocol::record::builder::{BatchBuilder, Producer};
 use klamm_protocol::record::compression::Compression;
@@ -60,11 +60,16 @@ struct Batch {
 
 impl<'a> Queues<'a> {
     /// Records without a partition and a key go to `keyless`.
-    pub fn new(records: &'a Records, topic: &'a TopicImage, keyless: i32, limits: Limits) -> Self {
+    pub fn new(
+        records: &'a Records,
+        topic: &'a TopicImage,
+        (partitioner, keyless): (Partitioner, i32),
+        limits: Limits,
+    ) -> Self {
         let (name, count) = (&topic.name, topic.partitions.len() as i32);
         let (mut open, mut outcomes) = (Vec::<Queue>::new(), vec![None; records.all.len()]);
         for (index, record) in records.all.iter().enumerate() {
-            let of_key = || Some(partition_for_key(records.get(&record.key)?, count));
+            let of_key = || Some(partitioner.partition(records.get(&record.key)?, count));
             let partition = record.partition.or_else(of_key).unwrap_or(keyless);
             if !(0..count).contains(&partition) {
                 let last = count - 1;
@@ -355,7 +360,7 @@ mod tests {
             let (topic, pool) = (topic(), Pool::default());
             let (mut lease, mut faults) = (pool.adopt(1), faults.into_iter());
             let limits = Limits { batch_bytes: 500, request_bytes: 600 };
-            let mut queues = Queues::new(&records, &topic, 0, limits);
+            let mut queues = Queues::new(&records, &topic, (Partitioner::Murmur2, 0), limits);
             let mut leaders = [Leader::default(), Leader::default()];
             while let batches @ [_, ..] = &queues.round(&mut lease.identity)[..] {
                 for (partition, bytes) in batches {

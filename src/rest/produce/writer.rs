@@ -22,7 +22,7 @@ use klamm_base::ids::{BrokerId, NO_LEADER};
 use klamm_base::metadata::TopicImage;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_base::tasks::join_all;
-use klamm_client::producer::{init_producer_id, partition_for_key};
+use klamm_client::producer::{Partitioner, init_producer_id};
 use klamm_client::retry::{Retry, pause};
 use klamm_network::connection::ClientError;
 use klamm_registry::Registry;
@@ -73,9 +73,22 @@ impl Producer {
         may_write(caller, name)?;
         let topic = find_or_create(caller, name).await;
         let topic = topic.map_err(|it| Error::from(it).with_topic_right(AclOperation::Create))?;
+        let partitioner = match records
+            .all
+            .iter()
+            .any(|it| it.key.is_some() && it.partition.is_none())
+        {
+            true => Box::pin(caller.node.placement(&topic)).await.partitioner,
+            false => Partitioner::default(),
+        };
         let mut lease = self.lease(caller).await?;
         let keyless = self.keyless_partition(&topic);
-        let mut queues = Queues::new(records, &topic, keyless, limits(caller, &topic));
+        let mut queues = Queues::new(
+            records,
+            &topic,
+            (partitioner, keyless),
+            limits(caller, &topic),
+        );
         let (mut attempt, mut deadline) = (0, None);
         loop {
             let Some(current) = current(caller, &topic) else {
@@ -114,7 +127,8 @@ impl Producer {
     /// topics share the counter, so without the hash a topic could always get the same partition.
     fn keyless_partition(&self, topic: &TopicImage) -> i32 {
         let count = topic.partitions.len() as i32;
-        let first = partition_for_key(&self.writes.fetch_add(1, Relaxed).to_le_bytes(), count);
+        let first =
+            Partitioner::Murmur2.partition(&self.writes.fetch_add(1, Relaxed).to_le_bytes(), count);
         let has_leader = |number: &i32| topic.partitions[*number as usize].has_leader();
         let found = (first..count).chain(0..first).find(has_leader);
         found.unwrap_or(first)

@@ -3,21 +3,16 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use futures_util::StreamExt;
-
 use super::call::{Call, CallResult, not_found};
 use super::resource::{List, Object, Place};
 use klamm_base::ids::TopicPartition;
 use klamm_client::bounds::known_bounds;
-use klamm_client::coordinator::Coordinated;
 use klamm_client::group::describe::{GroupDescription, GroupMember};
 use klamm_client::group::lag::progress;
+use klamm_client::group::many::Groups;
 use klamm_web::{Error, Request};
 
 const KIND: &str = "KafkaConsumerGroup";
-/// How many groups of a list are described at a time.
-const AT_ONCE: usize = 16;
-
 /// A partition with a committed offset.
 struct Lag {
     partition: TopicPartition,
@@ -33,11 +28,16 @@ pub async fn list(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let mut groups = call.client.list_groups().await?;
     groups.retain(|it| ["", "consumer"].contains(&it.protocol_type.as_str()));
-    let described = groups.into_iter().map(|it| shown(&call, it.group));
-    let mut described = futures_util::stream::iter(described).buffered(AT_ONCE);
+    let (names, asked) = (
+        Vec::from_iter(groups.iter().map(|it| it.group.as_str())),
+        call.client.groups(),
+    );
     let mut list = List::new(KIND, call.cluster.below("consumer-groups"));
-    while let Some(group) = described.next().await {
-        match group {
+    for group in asked.describe(&names).await {
+        match group
+            .map_err(Error::from)
+            .and_then(|it| shown(&call, &asked, it))
+        {
             Ok(group) => list.push(group),
             // It was deleted meanwhile, or the caller may only list it.
             Err(error) if matches!(error.code, 404 | 40301) => {}
@@ -50,7 +50,9 @@ pub async fn list(_: Arc<()>, request: Request) -> CallResult {
 pub async fn get(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let id = call.request.param("consumer_group_id");
-    Ok(shown(&call, id.into()).await?.response())
+    let asked = call.client.groups();
+    let group = asked.describe(&[id]).await.remove(0)?;
+    Ok(shown(&call, &asked, group)?.response())
 }
 
 pub async fn consumers(_: Arc<()>, request: Request) -> CallResult {
@@ -136,10 +138,11 @@ pub async fn lag_summary(_: Arc<()>, request: Request) -> CallResult {
     Ok(summary.response())
 }
 
-async fn shown(call: &Call, id: String) -> Result<Object, Error> {
-    let (group, place) = describe(call, &id).await?;
-    let find = || call.client.coordinator_id(Coordinated::Group(&id));
-    let coordinator = call.client.retrying(find).await?;
+fn shown(call: &Call, asked: &Groups<'_>, group: GroupDescription) -> Result<Object, Error> {
+    let place = place_of(call, &group)?;
+    let coordinator = asked
+        .coordinator_of(&group.group)
+        .expect("it has described the group");
     let state = group
         .state
         .replace("Rebalance", "_Rebalance")
@@ -156,18 +159,21 @@ async fn shown(call: &Call, id: String) -> Result<Object, Error> {
         .link("lag_summary", place.below("lag-summary")))
 }
 
-async fn describe(call: &Call, id: &str) -> Result<(GroupDescription, Place), Error> {
-    let group = Box::pin(call.client.describe_group(id)).await?;
+fn place_of(call: &Call, group: &GroupDescription) -> Result<Place, Error> {
     if !["classic", "consumer"].contains(&group.group_type) {
-        return Err(not_found("Consumer group", id));
+        return Err(not_found("Consumer group", &group.group));
     }
-    let (cluster, id) = (&call.cluster, id.into());
-    let place = cluster.child("consumer-groups", "consumer-group", "consumer_group_id", id);
-    Ok((group, place))
+    let (cluster, id) = (&call.cluster, group.group.as_str().into());
+    Ok(cluster.child("consumer-groups", "consumer-group", "consumer_group_id", id))
 }
 
 async fn in_path(call: &Call) -> Result<(GroupDescription, Place), Error> {
-    describe(call, call.request.param("consumer_group_id")).await
+    let group = call
+        .client
+        .describe_group(call.request.param("consumer_group_id"))
+        .await?;
+    let place = place_of(call, &group)?;
+    Ok((group, place))
 }
 
 fn member_in_path<'a>(call: &Call, group: &'a GroupDescription) -> Result<&'a GroupMember, Error> {

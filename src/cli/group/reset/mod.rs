@@ -15,6 +15,7 @@ use crate::error::{CliError, Result};
 use crate::files::{self, read_text};
 use crate::output::{Format, Table, note, or_dash, print, report};
 use crate::partitions::TopicPartitions;
+use crate::runtime;
 use crate::when;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
@@ -137,8 +138,11 @@ impl ResetOffsets {
         let file = self.file(&groups)?;
         let mut rows = Vec::new();
         let mut errors = Vec::new();
-        for group in &groups {
-            match self.reset(client, group, target, &file).await {
+        let resetting = groups
+            .iter()
+            .map(|group| self.reset(client, group, target, &file));
+        for result in runtime::all(resetting).await {
+            match result {
                 Ok(more) => rows.extend(more),
                 Err(error) => errors.push(error),
             }

@@ -1,10 +1,9 @@
 //! `klamm topic copy`: copies the records of a topic to another topic, in the same cluster or
 //! another.
 
+mod progress;
 mod target;
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,36 +11,44 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 
-use self::target::Target;
-use crate::connect::existing_topic;
+use self::progress::Progress;
+use crate::connect::{Connect, RegistryOptions, TargetRegistry, existing_topic};
 use crate::consume::transactions::warn_of_open;
 use crate::error::{CliError, Result};
+use crate::filter::FilterOptions;
 use crate::output::{Format, note};
+use crate::partitioner::PartitionerOption;
 use crate::produce::CodecName;
 use crate::runtime;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
-use klamm_client::bounds::bounds;
-use klamm_client::copy::resume::{Checkpoint, Copied, UnderWay};
+use klamm_client::bounds::{bounds, offsets_at};
 use klamm_client::copy::takeover::take_over;
-use klamm_client::copy::{CopyError, Partition, catch_up, feed};
+use klamm_client::copy::{Checkpoint, Conversion, CopyError, Run, SchemaIds, Side};
+use klamm_client::metadata::Topic;
 use klamm_client::offsets::IsolationLevel;
-use klamm_client::producer::{Deliveries, Delivery, Identity, ProducerOptions};
+use klamm_client::producer::{Identity, ProducerOptions};
 use klamm_client::words::plural;
-use klamm_client::{Client, Producer};
-use klamm_network::connection::{Address, ClientError};
+use klamm_client::{Client, Producer, times};
+use klamm_network::connection::Address;
 
 /// Interval of progress commits.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(
-    after_help = "Copies the records that exist now, each to the partition of the same number, with its key, value, headers and timestamp. Records of aborted transactions are left out. A TARGET that does not exist is created with the partitions and the configuration of SOURCE.
+    after_help = "Copies the records that exist now, with their keys, values, headers and timestamps. Records of aborted transactions are left out. A TARGET that does not exist is created with the partitions and the configuration of SOURCE.
 
-The command commits its progress in the cluster of SOURCE, in the group klamm-copy-to-TARGET, whose offsets do not expire. After an interruption, or when SOURCE has new records, the same command continues there and copies no record twice. It first waits until the records of the earlier run are replicated. After a run was killed or has failed, the next one needs the right to read TARGET, which must not have compacted or deleted the last copies.
+If both topics have the same number of partitions, records keep theirs. Otherwise the key chooses the partition, and records without a key are spread over all.
+
+For another cluster, the command registers the schemas of the records there, and gives the copies the ids of that registry. A key with a new id goes to the partition of its new hash.
+
+The command commits its progress in the cluster of SOURCE, in the group klamm-copy-to-TARGET, whose offsets do not expire. After an interruption, or when SOURCE has new records, the same command continues there and copies no record twice. Each filter has its own progress, so repeat the same absolute times. The command first waits until the records of the earlier run are replicated. After a run was killed or has failed, the next one needs the right to read TARGET, which must not have compacted or deleted the last copies.
 
 Examples:
   klamm topic copy orders orders-backup
+  klamm topic copy orders replay --since 11:00 --until 12:00 --key 4711
+  klamm topic copy orders orders-wide --partitions 24
   klamm topic copy orders --to other-cluster:9092
   klamm topic copy orders orders-eu --to other-cluster:9092 --compression zstd"
 )]
@@ -55,22 +62,41 @@ pub struct Copy {
     /// Broker of the target cluster, if it is another one
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     to: Vec<Address>,
+    /// Number of partitions of TARGET [default: that of SOURCE, if TARGET is created]
+    #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    #[command(flatten)]
+    partitioner: PartitionerOption,
+    /// Accept a TARGET that has records from elsewhere, or from another filter
+    #[arg(long)]
+    append: bool,
+    /// Copy schema ids as they are, for clusters whose registries have the same ids
+    #[arg(long, requires = "to")]
+    keep_schema_ids: bool,
     /// Compression of the batches
     #[arg(long, short = 'z', value_enum, value_name = "CODEC", default_value_t = CodecName::None)]
     compression: CodecName,
+    #[command(flatten)]
+    filter: FilterOptions,
+    #[command(flatten)]
+    registry: RegistryOptions,
+    #[command(flatten)]
+    target_registry: TargetRegistry,
 }
 
 /// A copy with its source and target.
 struct Job {
+    run: Run,
+    progress: Progress,
     here: Arc<Client>,
     there: Arc<Client>,
-    source: String,
-    target: Target,
-    options: ProducerOptions,
+    source: Topic,
+    target: Topic,
     identity: Option<Identity>,
     /// Whether a batch of an earlier run may still arrive with this identity.
     is_inherited: bool,
-    partitions: BTreeMap<i32, Partition>,
+    /// How to continue after an early end.
+    again: String,
 }
 
 #[derive(Serialize)]
@@ -82,261 +108,259 @@ struct Summary<'a> {
 }
 
 impl Copy {
-    pub async fn run(self, here: Arc<Client>, format: Format) -> Result {
-        let job = runtime::unless_interrupted(self.prepare(here)).await?;
-        job.run(format).await
+    pub async fn run(self, connect: &Connect, format: Format) -> Result {
+        runtime::unless_interrupted(self.prepare(connect))
+            .await?
+            .run(format)
+            .await
     }
 
-    async fn prepare(self, here: Arc<Client>) -> Result<Job> {
-        let there = match self.to.is_empty() {
-            true => here.clone(),
-            false => Arc::new(Client::of_one_cluster(self.to, here.options().clone())),
-        };
+    async fn prepare(self, connect: &Connect) -> Result<Job> {
+        let selection = self.filter.selection(connect, &self.registry, None)?;
+        let (here, other) = (
+            connect.client(),
+            (!self.to.is_empty()).then(|| connect.at(self.to.clone())),
+        );
+        let there = other.as_ref().map_or_else(|| here.clone(), Connect::client);
         let source = existing_topic(&here, &self.source).await?;
-        let name = self.target.unwrap_or_else(|| source.name.clone());
-        let target = Target::open(&here, &there, &source, &name).await?;
-        let stored = target.stored(&here).await?;
-
-        let all = |topic: &str| -> Vec<TopicPartition> {
-            let numbers = source.partitions.iter().map(|p| p.partition);
-            numbers
-                .map(|partition| TopicPartition::new(topic, partition))
-                .collect()
+        let name = self.target.as_ref().unwrap_or(&source.name);
+        let (target, other_cluster) =
+            target::open(&here, &there, &source, name, self.partitions).await?;
+        let mut conversion = Conversion {
+            selection,
+            schema_ids: None,
+            source_partitions: source.partitions.len() as i32,
+            target_partitions: target.partitions.len() as i32,
+            partitioner: None,
         };
-        let (ours, theirs) = (all(&source.name), all(&name));
-        let takeover = take_over(&there, &name, &theirs, stored.producer).await?;
-        if stored.producer.is_some() && !takeover.is_inherited {
+        if let Some(other) = other.filter(|_| other_cluster.is_some() && !self.keep_schema_ids) {
+            let registries = (
+                connect.registry(&self.registry)?,
+                self.target_registry.open(&other)?,
+            );
+            conversion.schema_ids = Some(SchemaIds::new(
+                registries.0,
+                registries.1,
+                [source.name.clone(), name.clone()],
+                note,
+            ));
+        }
+        if conversion.source_partitions != conversion.target_partitions {
+            let of_target = self.partitioner.of(&there, &target).await;
+            conversion.partitioner = match of_target {
+                None => self.partitioner.of(&here, &source).await,
+                found => found,
+            };
+        } else if conversion.schema_ids.is_some() {
+            conversion.partitioner = self.partitioner.quietly_of(&here, &source).await;
+        }
+
+        let progress = Progress::new(&source, &target, other_cluster, &self.filter.criteria())?;
+        let (mut checkpoint, earlier) = progress.stored(&here).await?;
+        let takeover = take_over(&there, name, &partitions(&target), earlier).await?;
+        if earlier.is_some() && !takeover.is_inherited {
             note(format!(
                 "warning: the last run has not ended cleanly, and its producer in {name} cannot be looked up, which needs the right to read and Kafka 2.8; a request that is still under way would be written twice"
             ));
         }
-        warn_of_open(&here, &ours, "").await?;
-        let ours = bounds(&here, &ours, IsolationLevel::ReadCommitted).await?;
-        let mut partitions = BTreeMap::new();
-        let mut unknown = BTreeMap::new();
-        for ((from, ours), (to, theirs)) in ours.into_iter().zip(takeover.bounds) {
-            let checkpoint = match stored.checkpoints.get(&from.partition) {
-                Some(checkpoint) => *checkpoint,
-                None if theirs.latest == 0 => Checkpoint {
-                    source: ours.earliest,
-                    target: 0,
-                },
-                None => return Err(target.is_in_use()),
+        for (to, log) in &takeover.bounds {
+            if log.latest > 0 && !self.append && !checkpoint.targets.contains_key(&to.partition) {
+                return Err(progress.is_in_use());
+            }
+            checkpoint.targets.entry(to.partition).or_insert(log.latest);
+        }
+        let ours = self.read_source(&here, &source, &mut checkpoint).await?;
+        let theirs = Side {
+            client: there.clone(),
+            bounds: takeover.bounds,
+        };
+        let options = ProducerOptions {
+            compression: self.compression.into(),
+            compresses_to_fit: true,
+            ..ProducerOptions::default()
+        };
+        let producer = Producer::start(
+            there.clone(),
+            target.clone(),
+            &options,
+            takeover.identity.clone(),
+        );
+        let run = Run::open(ours, theirs, &mut checkpoint, conversion, producer).await?;
+        // The first checkpoint and the producer are committed before the first record is copied.
+        progress
+            .commit(&here, &checkpoint, takeover.identity.as_ref())
+            .await?;
+        Ok(Job {
+            run,
+            progress,
+            here,
+            there,
+            source,
+            target,
+            identity: takeover.identity,
+            is_inherited: takeover.is_inherited,
+            again: self.again(),
+        })
+    }
+
+    /// Adds the partitions that the checkpoint lacks.
+    async fn read_source(
+        &self,
+        here: &Arc<Client>,
+        source: &Topic,
+        checkpoint: &mut Checkpoint,
+    ) -> Result<Side> {
+        let (all, isolation) = (partitions(source), IsolationLevel::ReadCommitted);
+        warn_of_open(here, &all, "").await?;
+        let bounds = bounds(here, &all, isolation).await?;
+        let firsts = match self.filter.since {
+            Some(since) => offsets_at(here, &all, since, isolation).await?,
+            None => Default::default(),
+        };
+        for (from, log) in &bounds {
+            let first = match firsts.get(from) {
+                Some(..0) => log.latest,
+                first => first.map_or(log.earliest, |it| log.latest.min(*it)),
             };
-            if checkpoint.source < ours.earliest {
-                let lost = ours.earliest - checkpoint.source;
+            let lost = log.earliest - *checkpoint.sources.entry(from.partition).or_insert(first);
+            if lost > 0 {
                 note(format!(
                     "warning: {} of {from} were deleted before they were copied",
                     plural(lost, "record")
                 ));
             }
-            let begin = checkpoint.target.max(theirs.earliest);
-            if begin < theirs.latest {
-                unknown.insert(to, (begin, theirs.latest));
-            }
-            let partition = Partition {
-                position: checkpoint.source.clamp(ours.earliest, ours.latest),
-                end: ours.latest,
-                copied: Copied::default(),
-                under_way: UnderWay::default(),
-                checkpoint: Some(checkpoint),
-            };
-            partitions.insert(from.partition, partition);
         }
-        let begins: BTreeMap<_, _> = unknown
-            .iter()
-            .map(|(to, range)| (to.partition, range.0))
-            .collect();
-        for (number, copied) in catch_up::copied(&there, unknown).await? {
-            let partition = partitions
-                .get_mut(&number)
-                .expect("both topics have the same partitions");
-            partition.copied = copied;
-            let from = TopicPartition::new(source.name.as_str(), number);
-            partition.skip_deleted(&here, from, begins[&number]).await?;
-        }
-        let job = Job {
-            here,
-            there,
-            source: source.name,
-            target,
-            options: ProducerOptions {
-                compression: self.compression.into(),
-                compresses_to_fit: true,
-                ..ProducerOptions::default()
-            },
-            identity: takeover.identity,
-            is_inherited: takeover.is_inherited,
-            partitions,
-        };
-        // The first checkpoint and the producer are committed before the first record is copied.
-        let first = job
-            .partitions
-            .iter()
-            .filter_map(|(n, p)| Some((*n, p.checkpoint?)));
-        job.commit(first.collect()).await?;
-        Ok(job)
+        Ok(Side {
+            client: here.clone(),
+            bounds,
+        })
     }
+
+    fn again(&self) -> String {
+        let bounds = [("since", self.filter.since), ("until", self.filter.until)].into_iter();
+        let times = String::from_iter(
+            bounds.filter_map(|(name, at)| Some(format!(" --{name} {}", times::shown(at?)))),
+        );
+        let with = if times.is_empty() { "" } else { ", with" };
+        format!("the same command again to copy the rest{with}{times}")
+    }
+}
+
+fn partitions(topic: &Topic) -> Vec<TopicPartition> {
+    let numbers = topic.partitions.iter().map(|it| it.partition);
+    numbers
+        .map(|number| TopicPartition::new(&*topic.name, number))
+        .collect()
 }
 
 impl From<CopyError> for CliError {
     fn from(error: CopyError) -> Self {
-        match error {
-            CopyError::Client(error) => error.into(),
-            CopyError::Truncated(..) => {
-                Self::failed_with_tip(error.to_string(), "copy the topic again, to a new one")
+        let tip = match error {
+            CopyError::Client(error) | CopyError::Rejected(error) => return error.into(),
+            CopyError::Registry(error) => return error.into(),
+            CopyError::Truncated(..) => "copy the topic again, to a new one",
+            CopyError::Deleted(_) => "run the same command again to continue after them",
+            CopyError::NotRegistered(..) => {
+                "--to-registry names the registry of the target. If both clusters use the same ids, add --keep-schema-ids"
             }
-            CopyError::Deleted(_) => Self::failed_with_tip(
-                error.to_string(),
-                "run the same command again to continue after them",
-            ),
-        }
+            CopyError::UnknownSchema(_) => {
+                "--registry names the registry of the source. If both clusters use the same ids, add --keep-schema-ids"
+            }
+        };
+        Self::failed_with_tip(error.to_string(), tip)
     }
 }
 
 impl Job {
     async fn run(mut self, format: Format) -> Result {
-        let total: i64 = self.partitions.values().map(|p| p.end - p.position).sum();
-        let progress = progress_bar(total as u64);
-        let partitions = RefCell::new(std::mem::take(&mut self.partitions));
-        let lookup = async { Ok(self.there.topic(&self.target.name, false).await?) };
-        let topic = runtime::unless_interrupted(lookup).await?;
-        let (producer, deliveries) = Producer::start(
-            self.there.clone(),
-            topic,
-            &self.options,
-            self.identity.clone(),
-        );
-        let feeding = async {
-            tokio::select! {
-                fed = feed(&self.here, &self.source, producer, &partitions) => fed.map(|()| false).map_err(CliError::from),
-                () = runtime::interrupted() => Ok(true),
-            }
+        let bar = progress_bar(self.run.remaining());
+        let copied = tokio::select! {
+            copied = self.copy(&bar) => copied,
+            () = runtime::interrupted() => Err(CliError::Interrupted),
         };
-        let told = self.follow(deliveries, &partitions, &progress);
-        let outcome = tokio::try_join!(feeding, told);
-        progress.finish_and_clear();
-        let (interrupted, records) = outcome?;
-        let mut partitions = partitions.into_inner();
-        if interrupted && self.is_inherited {
+        bar.finish_and_clear();
+        if let Some(mut checkpoint) = self.settle().await? {
             // Batches of the earlier run may still arrive in partitions that this one has not reached.
-            self.commit(take_checkpoints(&mut partitions)).await?;
-        } else {
-            self.commit_ends(&partitions).await?;
+            let producer = self
+                .identity
+                .as_ref()
+                .filter(|_| self.is_inherited && copied.is_err());
+            if producer.is_none() {
+                // The next run then need not read what others have written meanwhile.
+                let ends = bounds(
+                    &self.there,
+                    &partitions(&self.target),
+                    IsolationLevel::ReadUncommitted,
+                )
+                .await?;
+                checkpoint
+                    .targets
+                    .extend(ends.iter().map(|(it, log)| (it.partition, log.latest)));
+            }
+            self.progress
+                .commit(&self.here, &checkpoint, producer)
+                .await?;
         }
         let summary = Summary {
-            source: &self.source,
+            source: &self.source.name,
             target: &self.target.name,
-            records,
-            partitions: partitions.len(),
+            records: self.run.records,
+            partitions: self.target.partitions.len(),
         };
-        let copied = format!(
-            "Copied {} of {} to {}, in {}.",
-            plural(records as i64, "record"),
-            self.source,
-            self.target.name,
-            plural(partitions.len() as i64, "partition")
-        );
-        format.print(&summary, || format!("{copied}\n"))?;
-        match interrupted {
-            true => {
-                note("Run the same command again to copy the rest.");
-                Err(CliError::Interrupted)
-            }
-            false => Ok(()),
+        if matches!(copied, Ok(()) | Err(CliError::Interrupted)) {
+            format.print(&summary, || {
+                let (records, partitions) = (
+                    plural(summary.records as i64, "record"),
+                    plural(summary.partitions as i64, "partition"),
+                );
+                format!(
+                    "Copied {records} of {} to {}, in {partitions}.\n",
+                    summary.source, summary.target
+                )
+            })?;
         }
+        if matches!(copied, Err(CliError::Interrupted)) {
+            note(format!("Run {}.", self.again));
+        }
+        copied
     }
 
-    /// Counts the records that the target has acknowledged, and commits checkpoints.
-    async fn follow(
-        &self,
-        mut deliveries: Deliveries,
-        partitions: &RefCell<BTreeMap<i32, Partition>>,
-        progress: &ProgressBar,
-    ) -> Result<u64> {
-        let (mut records, mut committed) = (0, Instant::now());
-        let mut failure: Option<ClientError> = None;
-        while let Some(Delivery {
-            partition,
-            records: count,
-            result,
-        }) = deliveries.next().await
-        {
-            match result {
-                Ok(delivered) => {
-                    records += count as u64;
-                    let mut partitions = partitions.borrow_mut();
-                    let partition = partitions.get_mut(&partition).expect("it was sent to");
-                    let acknowledged = partition
-                        .under_way
-                        .acknowledge(count as u64, delivered.base_offset);
-                    partition.checkpoint = acknowledged.or(partition.checkpoint);
-                }
-                Err(error) => {
-                    failure.get_or_insert(error);
-                }
-            }
-            progress.inc(count as u64);
+    async fn copy(&mut self, bar: &ProgressBar) -> Result {
+        let (total, mut committed) = (self.run.remaining(), Instant::now());
+        while self.run.step().await? {
+            bar.set_position(total - self.run.remaining());
             if committed.elapsed() >= COMMIT_INTERVAL {
+                if let Some(checkpoint) = self.settle().await? {
+                    self.progress
+                        .commit(&self.here, &checkpoint, self.identity.as_ref())
+                        .await?;
+                }
                 committed = Instant::now();
-                let checkpoints = take_checkpoints(&mut partitions.borrow_mut());
-                self.commit(checkpoints).await?;
             }
         }
-        match failure {
-            None => Ok(records),
-            Some(error) => {
-                let checkpoints = take_checkpoints(&mut partitions.borrow_mut());
-                self.commit(checkpoints).await?;
-                let done = plural(records as i64, "record");
-                let is_overtaken =
-                    self.is_inherited && error.code() == Some(ErrorCode::OutOfOrderSequenceNumber);
-                let error = if is_overtaken {
-                    format!(
-                        "another run of this copy has written to {} meanwhile",
-                        self.target.name
-                    )
-                } else {
-                    error.to_string()
-                };
-                Err(CliError::failed_with_tip(
-                    format!("{error}; {done} were copied before"),
-                    "run the same command again to copy the rest",
-                ))
+        Ok(())
+    }
+
+    async fn settle(&mut self) -> Result<Option<Checkpoint>> {
+        let error = match self.run.settle().await {
+            Err(CopyError::Rejected(error))
+                if self.is_inherited
+                    && error.code() == Some(ErrorCode::OutOfOrderSequenceNumber) =>
+            {
+                format!(
+                    "another run of this copy has written to {} meanwhile",
+                    self.target.name
+                )
             }
-        }
-    }
-
-    async fn commit(&self, checkpoints: BTreeMap<i32, Checkpoint>) -> Result {
-        let producer = self.identity.as_ref();
-        self.target.commit(&self.here, checkpoints, producer).await
-    }
-
-    /// Everything sent was acknowledged, so the ends of the target are valid checkpoints.
-    async fn commit_ends(&self, partitions: &BTreeMap<i32, Partition>) -> Result {
-        let named = |number: &i32| TopicPartition::new(self.target.name.as_str(), *number);
-        let targets: Vec<_> = partitions.keys().map(named).collect();
-        let ends = bounds(&self.there, &targets, IsolationLevel::ReadUncommitted).await?;
-        let checkpoint = |(number, partition): (&i32, &Partition)| {
-            let checkpoint = Checkpoint {
-                source: partition.position,
-                target: ends.get(&named(number))?.latest,
-            };
-            Some((*number, checkpoint))
+            Err(error) => error.to_string(),
+            Ok(checkpoint) => return Ok(checkpoint),
         };
-        // A partition that was interrupted during the comparison keeps its checkpoint.
-        let compared = partitions
-            .iter()
-            .filter(|(_, it)| it.copied.is_empty() || it.position == it.end);
-        let checkpoints = compared.filter_map(checkpoint).collect();
-        self.target.commit(&self.here, checkpoints, None).await
+        let done = plural(self.run.records as i64, "record");
+        Err(CliError::failed_with_tip(
+            format!("{error}; {done} were copied before"),
+            format!("run {}", self.again),
+        ))
     }
-}
-
-fn take_checkpoints(partitions: &mut BTreeMap<i32, Partition>) -> BTreeMap<i32, Checkpoint> {
-    let each = partitions.iter_mut();
-    each.filter_map(|(number, partition)| Some((*number, partition.checkpoint.take()?)))
-        .collect()
 }
 
 /// Visible only on terminals.

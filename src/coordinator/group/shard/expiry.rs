@@ -19,13 +19,13 @@ use super::GroupShard;
 use super::group::Group;
 use crate::group::classic::State;
 use crate::group::config::GroupConfig;
-use crate::group::is_progress_group;
 use crate::group::offsets::Committed;
 use crate::group::record::Record;
 use crate::group::request::GroupResponse;
 use crate::group::timer::Timer;
 use crate::shard::{At, Effects, RequestId, Write};
 use klamm_base::ids::{NO_TIMESTAMP, TimestampMs};
+use klamm_base::progress_groups::is_progress_group;
 
 /// If the clock was set back for a while, later timestamps would stop the checks.
 const LONGEST_PAUSE_MS: i64 = 86_400_000;

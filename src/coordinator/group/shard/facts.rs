@@ -10,13 +10,13 @@ use super::{GroupShard, assignments};
 use crate::group::facts::{
     Census, GroupFacts, Inquiry, Position, Readers, ReadersInquiry, TopicPositions, add_uncommitted,
 };
-use crate::group::is_progress_group;
 use crate::group::record::owned;
 use crate::group::share::group::ShareGroup;
 use crate::shard::At;
 use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::groups::GroupState;
+use klamm_base::progress_groups::is_progress_group;
 
 /// A group without members is in use for this time after its last commit.
 const IN_USE_MS: i64 = 3_600_000;
@@ -59,7 +59,8 @@ impl GroupShard {
         let is_recent = |time: TimestampMs| at.wall_ms - time <= AWAITED_MS;
         let is_asked = |id: TopicId| inquiry.partitions.contains_key(&id);
         let groups = self.groups.iter().filter_map(|(id, group)| {
-            let is_awaited = self.idle_since(id, group).is_none_or(is_recent);
+            let is_awaited =
+                self.idle_since(id, group).is_none_or(is_recent) && !is_progress_group(id);
             let mut topics = match group {
                 Group::Share(group) => share_positions(group, metadata),
                 _ => self.committed_positions(id, metadata, true, is_asked),

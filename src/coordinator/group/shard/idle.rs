@@ -5,9 +5,9 @@ use kafka_protocol::protocol::StrBytes;
 use super::GroupShard;
 use super::group::Group;
 use crate::group::facts::IdleGroup;
-use crate::group::is_progress_group;
 use crate::shard::{Effects, RequestId, Write};
 use klamm_base::ids::TimestampMs;
+use klamm_base::progress_groups::is_progress_group;
 
 /// An estimate of the memory of a group without members and offsets.
 pub(super) const GROUP_BYTES: usize = 1500;

@@ -10,13 +10,13 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::GroupShard;
 use super::group::Group;
-use crate::group::is_progress_group;
 use crate::group::record::start::TopicStart;
 use crate::group::record::{Record, fits};
 use crate::group::request::{GroupResponse, MissingStart};
 use crate::shard::{At, Effects, RequestId, Write};
 use klamm_base::ids::{Offset, TopicId};
 use klamm_base::metadata::TopicImage;
+use klamm_base::progress_groups::is_progress_group;
 
 impl GroupShard {
     pub(super) fn missing_starts(&self, commits: &[Record]) -> Vec<MissingStart> {

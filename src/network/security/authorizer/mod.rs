@@ -26,6 +26,7 @@ use klamm_base::config::def::authorizer::AuthorizerConfig;
 use klamm_base::metadata::access::{
     Acl, AclIndex, AclOperation, AclPermission, AclResourceType, PatternType,
 };
+use klamm_base::progress_groups;
 
 /// The ACLs of a cluster at one time. It shares them with the metadata, so a new one is cheap.
 pub struct Authorizer {
@@ -136,9 +137,32 @@ impl Authorizer {
         match allowed_by.get() {
             Some(acl) => verdict(true, Rule::Acl(acl)),
             None if reads_audit_log => verdict(false, Rule::AuditLog),
+            None if kind == AclResourceType::Group
+                && let Some(owner) = progress_groups::covering(operation, name) =>
+            {
+                self.decide_for_owner(who, host, owner)
+            }
             None if has_acls => verdict(false, Rule::NoneAllows),
             None => verdict(self.allow_without_acl, Rule::NoAcl),
         }
+    }
+
+    /// For a progress group without an ACL of its own for this client.
+    #[cold]
+    fn decide_for_owner(
+        &self,
+        who: Requester<'_>,
+        host: IpAddr,
+        (operation, kind, name): (AclOperation, AclResourceType, &str),
+    ) -> Verdict<'_> {
+        // A name can repeat the prefix thousands of times.
+        if kind == AclResourceType::Group && progress_groups::is_progress_group(name) {
+            return Verdict {
+                allowed: false,
+                by: Rule::NoneAllows,
+            };
+        }
+        self.decide(who, host, operation, kind, name)
     }
 
     /// Like [`decide`](Self::decide), for a subject of the registry that is stored in `topic`.

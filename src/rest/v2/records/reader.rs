@@ -13,7 +13,7 @@ use crate::v2::common::{kafka_error, try_again};
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_client::Consumer;
-use klamm_client::consumer::{ConsumerOptions, Polled, memory_of};
+use klamm_client::consumer::{ConsumerOptions, Polled, fetch_once, memory_of};
 use klamm_client::offsets::IsolationLevel;
 use klamm_registry::{Parsed, Registry};
 use klamm_web::{
@@ -28,6 +28,8 @@ const FETCH_WAIT: Duration = Duration::from_millis(200);
 const LINGER: Duration = Duration::from_millis(10);
 /// Size of a fetch from one broker, and of its decoded records.
 const FETCH_BYTES: usize = 1 << 20;
+/// Larger records only cost a further fetch.
+const USUAL_RECORD_BYTES: usize = 1 << 10;
 /// Largest decompressed batch.
 const BATCH_BYTES: usize = 32 << 20;
 /// Most chunks that are converted at the same time.
@@ -47,7 +49,7 @@ pub struct Resources {
 /// After an error or a cancelled read, it must not be used again.
 pub struct Reader {
     consumer: Consumer,
-    _client: LentClient,
+    lent: LentClient,
     /// After the records that are in pages.
     pub positions: Positions,
     /// Records that did not fit into the last page.
@@ -142,23 +144,61 @@ impl Reader {
         isolation: IsolationLevel,
         longest_wait: Duration,
     ) -> Self {
-        let options = ConsumerOptions {
-            isolation,
-            max_wait: longest_wait.min(FETCH_WAIT),
-            max_bytes: FETCH_BYTES as i32,
-            batch_max_bytes: BATCH_BYTES,
-            decoded_max_bytes: FETCH_BYTES,
-            ..ConsumerOptions::default()
-        };
+        let options = options(isolation, longest_wait);
         let lent = caller.lend_client();
         let mut consumer = Consumer::new(lent.client.clone(), options);
         consumer.assign(positions.clone());
         Self {
             consumer,
-            _client: lent,
+            lent,
             positions,
             rest: None,
         }
+    }
+
+    /// For a reader of one partition: fetches about `count` records from the leader that this node knows, without the
+    /// look-ups of a consumer. Returns the end of the partition, or `None` if that has brought no records.
+    pub async fn prefetch(
+        &mut self,
+        caller: &Caller,
+        isolation: IsolationLevel,
+        count: usize,
+    ) -> Option<Offset> {
+        let (partition, offset) = self
+            .positions
+            .first_key_value()
+            .map(|(it, offset)| (it.clone(), *offset))?;
+        let topic = caller
+            .node
+            .broker()
+            .metadata
+            .image()
+            .topic(&partition.topic)?
+            .clone();
+        let leader = topic
+            .partitions
+            .get(partition.partition as usize)
+            .filter(|it| it.has_leader())?
+            .leader;
+        let options = ConsumerOptions {
+            partition_max_bytes: count.saturating_mul(USUAL_RECORD_BYTES).min(FETCH_BYTES) as i32,
+            max_records: count,
+            ..options(isolation, Duration::ZERO)
+        };
+        let (fetched, end) = fetch_once(
+            &self.lent.client,
+            (leader, topic.id),
+            (partition, offset),
+            &options,
+        )
+        .await?;
+        self.consumer.seek(&fetched.partition, fetched.position);
+        self.rest = Some(Chunk {
+            partition: fetched.partition,
+            records: fetched.records.into(),
+            end: fetched.position,
+        });
+        Some(end)
     }
 
     /// A record that cannot be converted ends the page. If it is the first, the error has `advice` about it.
@@ -232,6 +272,17 @@ impl Reader {
         }
         caller.check_secret()?;
         Ok(Read::Records(memory.attach_to(page.into_json())))
+    }
+}
+
+fn options(isolation: IsolationLevel, longest_wait: Duration) -> ConsumerOptions {
+    ConsumerOptions {
+        isolation,
+        max_wait: longest_wait.min(FETCH_WAIT),
+        max_bytes: FETCH_BYTES as i32,
+        batch_max_bytes: BATCH_BYTES,
+        decoded_max_bytes: FETCH_BYTES,
+        ..ConsumerOptions::default()
     }
 }
 

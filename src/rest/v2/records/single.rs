@@ -29,11 +29,60 @@ pub async fn read(resources: Arc<Resources>, request: Request) -> Result<Respons
     let topic = request.param("topic");
     caller.check(AclOperation::Read, AclResourceType::Topic, topic)?;
     let isolation = isolation(&request)?;
-    let (partition, bounds) = named_bounds(&request, isolation).await?;
-    let end = bounds.latest;
-    if offset > end as u64 {
+    let page = Page::new(format, max_bytes, count);
+    let opened = match with_records(&request, isolation, offset, count).await {
+        Some(opened) => Some(opened),
+        None => at_nearest_offset(&request, isolation, offset, timeout).await?,
+    };
+    let Some((mut reader, wait)) = opened else {
+        return Ok(response::with_type(
+            format.media_type(),
+            response::bytes("[]"),
+        ));
+    };
+    let (start, has_records) = (reader.positions.clone(), wait.end < Offset::MAX);
+    let Read::Records(json) = reader.read(&resources, caller, page, wait, advice).await? else {
+        return Err(try_again(
+            "the records at this offset have just been deleted",
+        ));
+    };
+    if count > 0 && has_records && reader.positions == start {
+        return Err(try_again("the leader of the partition did not answer"));
+    }
+    Ok(response::with_type(
+        format.media_type(),
+        response::counted(json),
+    ))
+}
+
+/// The usual case, in which the offset has records, needs one request.
+async fn with_records(
+    request: &Request,
+    isolation: IsolationLevel,
+    offset: u64,
+    count: usize,
+) -> Option<(Reader, Wait)> {
+    let partition = TopicPartition::new(
+        request.param("topic"),
+        request.param("partition").parse().ok()?,
+    );
+    let positions = [(partition, offset.try_into().ok().filter(|_| count > 0)?)].into();
+    let mut reader = Reader::new(&request.caller, positions, isolation, SHORTEST_WAIT);
+    let end = reader.prefetch(&request.caller, isolation, count).await?;
+    Some((reader, until(end)))
+}
+
+/// `None` if there are no records to return, and no time to wait for them.
+async fn at_nearest_offset(
+    request: &Request,
+    isolation: IsolationLevel,
+    offset: u64,
+    timeout: Duration,
+) -> Result<Option<(Reader, Wait)>, Error> {
+    let (partition, bounds) = named_bounds(request, isolation).await?;
+    if offset > bounds.latest as u64 {
         // An open transaction holds back the end of the committed records.
-        let (_, all) = named_bounds(&request, IsolationLevel::ReadUncommitted).await?;
+        let (_, all) = named_bounds(request, IsolationLevel::ReadUncommitted).await?;
         if offset > all.latest as u64 {
             let message = format!(
                 "the offset {offset} is after the end of the partition, {}",
@@ -43,37 +92,34 @@ pub async fn read(resources: Arc<Resources>, request: Request) -> Result<Respons
         }
     }
     let start = bounds.earliest.max(offset as Offset);
-    if start >= end && timeout.is_zero() {
-        return Ok(response::with_type(
-            format.media_type(),
-            response::bytes("[]"),
-        ));
-    }
-    let fetch_wait = if start < end { SHORTEST_WAIT } else { timeout };
     // `timeout` limits only the wait for new records.
-    let (timeout, min_bytes, until) = match start < end {
-        true => (LONGEST_WAIT, usize::MAX, end),
-        false => (timeout.min(LONGEST_WAIT), 0, Offset::MAX),
+    let (fetch_wait, wait) = match start < bounds.latest {
+        true => (SHORTEST_WAIT, until(bounds.latest)),
+        false if timeout.is_zero() => return Ok(None),
+        false => (
+            timeout,
+            Wait {
+                deadline: Instant::now() + timeout.min(LONGEST_WAIT),
+                min_bytes: 0,
+                end: Offset::MAX,
+            },
+        ),
     };
-    let wait = Wait {
-        deadline: Instant::now() + timeout,
-        min_bytes,
-        end: until,
-    };
-    let positions = [(partition.clone(), start)].into();
-    let mut reader = Reader::new(caller, positions, isolation, fetch_wait);
-    let page = Page::new(format, max_bytes, count);
-    let Read::Records(json) = reader.read(&resources, caller, page, wait, advice).await? else {
-        let reason = format!("the records at offset {start} have just been deleted");
-        return Err(try_again(reason));
-    };
-    if count > 0 && start < end && reader.positions[&partition] == start {
-        return Err(try_again("the leader of the partition did not answer"));
+    let reader = Reader::new(
+        &request.caller,
+        [(partition, start)].into(),
+        isolation,
+        fetch_wait,
+    );
+    Ok(Some((reader, wait)))
+}
+
+fn until(end: Offset) -> Wait {
+    Wait {
+        deadline: Instant::now() + LONGEST_WAIT,
+        min_bytes: usize::MAX,
+        end,
     }
-    Ok(response::with_type(
-        format.media_type(),
-        response::counted(json),
-    ))
 }
 
 /// The response does not mark aborted records, so a client that produces them again would commit them.

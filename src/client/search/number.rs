@@ -40,11 +40,11 @@ impl Comparison {
         memmem::find(bytes, second).is_some() || memmem::find(bytes, first).is_some()
     }
 
-    /// Schemas write decimals and large integers as strings, so these have an order, too. But the text `"1.10"`
-    /// is not equal to 1.1.
-    pub fn accepts(&self, json: &[u8]) -> bool {
+    /// Schemas write decimals and large integers as strings, so these have an order, too. But in plain JSON, the text
+    /// `"1.10"` is not equal to 1.1.
+    pub fn accepts(&self, json: &[u8], has_schema: bool) -> bool {
         let text = str::from_utf8(json).unwrap_or_default();
-        let text = if self.accepted == [Equal] {
+        let text = if self.accepted == [Equal] && !has_schema {
             text
         } else {
             text.trim_matches('"')
@@ -120,8 +120,9 @@ mod tests {
             ("<=-1.5", "-1.50 -2", "-1.4 0 2"),
         ] {
             let comparison = Comparison::parse(typed).unwrap();
-            let finds =
-                |it: &str| comparison.may_be_in(it.as_bytes()) && comparison.accepts(it.as_bytes());
+            let finds = |it: &str| {
+                comparison.may_be_in(it.as_bytes()) && comparison.accepts(it.as_bytes(), false)
+            };
             assert!(
                 found.split(' ').all(finds) && !others.split(' ').any(finds),
                 "{typed}"

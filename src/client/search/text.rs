@@ -1,7 +1,7 @@
 //! Finds a text as the pages show it, which is not always how it is stored. Pure.
 //!
 //! The pages lay JSON out, show a run of white space as one space, and escape invisible characters. Every
-//! comparison here takes linear time, and allocates nothing. `assets/lib/pattern.js` has the same rules as a
+//! comparison here takes linear time, and allocates nothing. The console's `lib/pattern.js` has the same rules as a
 //! regular expression, for the command line and for highlighting.
 
 use std::cmp::Reverse;

@@ -2,15 +2,15 @@
 
 use memchr::memmem::Finder;
 use serde::Deserialize;
+use serde_json::Value;
 
-use super::hex;
 use super::json::{self, Path};
 use super::number::Comparison;
 use super::text::{Scratch, Text, unescaped};
-use klamm_protocol::record::records::Headers;
+use crate::records::hex;
 
 /// One condition. Each also finds what the pages show in place of the stored bytes.
-#[derive(Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Search {
     /// A part of the key, the value or a header. Case is ignored.
@@ -42,14 +42,23 @@ struct Whole {
     unescaped: String,
     /// The bytes that it spells, if it consists of hexadecimal digits.
     spelled: Option<Vec<u8>>,
+    /// Set if it is a JSON object.
+    object: Option<Value>,
 }
 
+/// The names and values of the headers of a record.
+pub trait Headers<'a>: Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone {}
+
+impl<'a, H: Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone> Headers<'a> for H {}
+
 /// A record as it is shown: with text in place of the bytes that were decoded.
-pub struct Shown<'a> {
+pub struct Shown<'a, H> {
     pub raw_key: Option<&'a [u8]>,
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
-    pub headers: Headers<'a>,
+    /// Whether `value` was decoded.
+    pub has_schema: bool,
+    pub headers: H,
 }
 
 impl Search {
@@ -91,7 +100,7 @@ impl Filter {
         })
     }
 
-    pub fn matches(&self, record: &Shown<'_>, scratch: &mut Scratch) -> bool {
+    pub fn matches<'a>(&self, record: &Shown<'a, impl Headers<'a>>, scratch: &mut Scratch) -> bool {
         self.conditions.iter().all(|it| it.matches(record, scratch))
     }
 }
@@ -113,15 +122,16 @@ impl Condition {
         }
     }
 
-    fn matches(&self, record: &Shown<'_>, scratch: &mut Scratch) -> bool {
-        let mut headers = record.headers.iter();
+    fn matches<'a>(&self, record: &Shown<'a, impl Headers<'a>>, scratch: &mut Scratch) -> bool {
+        let mut headers = record.headers.clone();
         match self {
             Self::Key(key) => {
                 let decoded = record.key.filter(|it| Some(*it) != record.raw_key);
                 record
                     .raw_key
                     .is_some_and(|it| key.is(it, decoded.is_some()))
-                    || decoded.is_some_and(|it| json::equals(it, &key.typed))
+                    || decoded
+                        .is_some_and(|it| json::equals(it, &key.typed) || key.has_fields_of(it))
             }
             Self::Header(name, value) => headers.any(|header| {
                 name.is(header.0, false) && header.1.is_some_and(|it| value.is(it, false))
@@ -138,7 +148,8 @@ impl Condition {
             Self::Field(path, typed, text, number) => record.value.is_some_and(|value| {
                 let number = number.as_ref();
                 let matches = |json: &[u8]| {
-                    json::equals(json, typed) || number.is_some_and(|it| it.accepts(json))
+                    json::equals(json, typed)
+                        || number.is_some_and(|it| it.accepts(json, record.has_schema))
                 };
                 number.map_or_else(|| text.may_be_in(value, scratch), |it| it.may_be_in(value))
                     && path.any(value, &mut |it| json::has(it, &matches))
@@ -153,8 +164,14 @@ impl Whole {
         Self {
             unescaped: unescaped(&typed),
             spelled: spelled(&typed),
+            object: serde_json::from_str(&typed).ok().filter(Value::is_object),
             typed,
         }
+    }
+
+    /// A user need not know the order of the fields in a schema.
+    fn has_fields_of(&self, json: &[u8]) -> bool {
+        self.object.is_some() && serde_json::from_slice(json).ok() == self.object
     }
 
     /// Digits without `0x` stand for bytes only if these are shown as digits.
