@@ -6,6 +6,7 @@
 //! | 1 | failed, or the command found a problem |
 //! | 2 | wrong command line |
 //! | 3 | partly successful: some of the topics, groups or records were rejected |
+//! | 4 | `apply --dry-run` has found differences |
 //! | 130 | interrupted by Ctrl-C |
 
 use std::io::{self, ErrorKind};
@@ -67,6 +68,9 @@ pub enum CliError {
     },
     #[error("cannot write to standard output: {0}")]
     Output(io::Error),
+    /// The output has the differences.
+    #[error("the cluster differs from the files")]
+    Differs,
     #[error("interrupted")]
     Interrupted,
     #[error(transparent)]
@@ -137,6 +141,7 @@ impl CliError {
             _ if self.is_broken_pipe() => 0,
             Self::Usage(_) => 2,
             Self::Partly { .. } | Self::Stopped { .. } | Self::Incomplete(_) => 3,
+            Self::Differs => 4,
             Self::Interrupted => Self::INTERRUPTED,
             _ => 1,
         })
@@ -178,6 +183,7 @@ impl CliError {
             | Self::Usage(_)
             | Self::File { .. }
             | Self::Output(_)
+            | Self::Differs
             | Self::Interrupted => None,
         }
     }

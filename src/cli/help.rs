@@ -18,10 +18,7 @@ pub const OF_KLAMM: Groups = &[
 const OF_TOPIC: Groups = &[
     ("Every day", "list create describe alter delete offsets"),
     ("Records", "copy delete-records restore"),
-    (
-        "Partitions and replicas",
-        "add-partitions replicate reassign",
-    ),
+    ("Partitions and replicas", "replicate reassign"),
 ];
 
 const OF_CLUSTER: Groups = &[

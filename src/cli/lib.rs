@@ -37,6 +37,7 @@ mod runtime;
 mod schema;
 pub mod serve;
 mod settings;
+mod setup;
 mod share;
 mod startup;
 mod tips;
@@ -112,6 +113,10 @@ nouns! {
         transaction::TransactionArgs => |args, _| ended(transaction::run(args));
     config: "Show and change the configuration of topics, brokers and groups",
         config::ConfigArgs => |args, _| ended(config::run(args));
+    apply: "Make topics, configs, ACLs, quotas and schemas match files",
+        setup::apply::ApplyArgs => |args, _| ended(setup::apply::run(args));
+    export: "Print topics, configs, ACLs, quotas and schemas as a file for apply",
+        setup::export::ExportArgs => |args, _| ended(setup::export::run(args));
     acl: "Show and change who may do what",
         acl::AclArgs => |args, _| ended(acl::run(args));
     user: "Show users, create them and set their passwords",
@@ -193,7 +198,7 @@ fn ended(outcome: Result<(), CliError>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            if !error.is_broken_pipe() {
+            if !error.is_broken_pipe() && !matches!(error, CliError::Differs) {
                 output::report(&error);
             }
             error.exit_code()

@@ -26,26 +26,13 @@ fn parser() -> impl TypedValueParser<Value = Partitioner> {
 }
 
 impl PartitionerOption {
-    /// Like [`Self::of`], without warnings.
-    pub async fn quietly_of(&self, client: &Arc<Client>, topic: &Topic) -> Option<Partitioner> {
-        let count = topic.partitions.len() as i32;
-        if self.partitioner.is_some() || count == 1 {
-            return self.partitioner;
-        }
-        Some(
-            sample(client, &topic.name, count)
-                .await
-                .ok()?
-                .placement(count)
-                .partitioner,
-        )
-    }
-
-    /// `None` if the topic does not show its partitioner.
-    pub async fn of(&self, client: &Arc<Client>, topic: &Topic) -> Option<Partitioner> {
+    pub async fn of(&self, client: &Arc<Client>, topic: &Topic) -> Recognized {
         let (name, count) = (&topic.name, topic.partitions.len() as i32);
         if self.partitioner.is_some() || count == 1 {
-            return self.partitioner;
+            return Recognized {
+                partitioner: self.partitioner,
+                warning: None,
+            };
         }
         let placement = sample(client, name, count)
             .await
@@ -53,17 +40,31 @@ impl PartitionerOption {
         let warning = match &placement {
             Ok(placement) => placement.warning(name),
             Err(error) => Some(format!(
-                "cannot find out which partitioner the producers of {name} use ({error}), so keys are hashed with murmur2"
+                "the partitioner of the producers of {name} is unknown ({error}), so keys are hashed with murmur2"
             )),
         };
-        if let Some(warning) = warning {
-            note(format!(
-                "warning: {warning}. --partitioner chooses the hash."
-            ));
+        Recognized {
+            partitioner: placement
+                .ok()
+                .filter(|it| it.sampled > 0)
+                .map(|it| it.partitioner),
+            warning: warning.map(|it| format!("{it}. --partitioner chooses the hash")),
         }
-        placement
-            .ok()
-            .filter(|it| it.sampled > 0)
-            .map(|it| it.partitioner)
+    }
+}
+
+#[derive(Default)]
+pub struct Recognized {
+    /// `None` if the topic does not show its partitioner.
+    pub partitioner: Option<Partitioner>,
+    /// For the case that keys are hashed. A sentence without its capital and its full stop.
+    pub warning: Option<String>,
+}
+
+impl Recognized {
+    /// Prints the warning.
+    pub fn announced(self) -> Option<Partitioner> {
+        self.warning.inspect(|it| note(format!("warning: {it}")));
+        self.partitioner
     }
 }

@@ -52,13 +52,14 @@ Colours and progress bars appear only on a terminal. `NO_COLOR` disables colours
 | 1 | failed; or a check such as `cluster status`, `health` or `backup verify` has found a problem. `doctor` only lists its findings |
 | 2 | wrong command line or configuration |
 | 3 | partly successful: some topics, groups or records were rejected |
+| 4 | `apply --dry-run` has found differences |
 | 130 | interrupted |
 
 ## Values
 
 | Value | Examples |
 |---|---|
-| Time | `2024-05-01T10:30:00+02:00`, `'2024-05-01 10:30 Europe/Berlin'`, the output of `date -R`, `2024-05-01`, `'2h ago'`, `yesterday`, seconds or milliseconds since 1970. Times without a zone are UTC; the command prints how it read them |
+| Time | `2024-05-01T10:30:00+02:00`, `'2024-05-01 10:30 Europe/Berlin'`, the output of `date -R`, `2024-05-01`, `11:00` (today), `'2h ago'`, `yesterday`, seconds or milliseconds since 1970. Times without a zone are UTC; the command prints how it read them |
 | Duration | `500ms`, `1h30m`, `'7 days'`, `P1DT2H`, or a number in the unit of the option |
 | Size | `1048576`, `512KiB` and `512Ki` (powers of two), `10MB` and `10M` (powers of ten) |
 | Path | klamm expands `~/` and `$HOME/` at the beginning of an option's value, as in `--data=~/klamm`, and nothing else |

@@ -18,7 +18,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::cluster::Client;
+use crate::problem::outcome;
 use klamm_base::ids::BrokerId;
+use klamm_base::tasks::try_join_all;
 use klamm_network::connection::ClientError;
 
 /// A resource with a configuration (`ConfigResource.Type`).
@@ -294,23 +296,7 @@ impl Client {
         changes: &[ConfigChange],
         validate_only: bool,
     ) -> Result<(), ClientError> {
-        let config = |change: &ConfigChange| {
-            let (operation, name, value) = match change {
-                ConfigChange::Set { name, value } => (0, name, Some(value)),
-                ConfigChange::Delete { name } => (1, name, None),
-                ConfigChange::Append { name, value } => (2, name, Some(value)),
-                ConfigChange::Subtract { name, value } => (3, name, Some(value)),
-            };
-            AlterableConfig::default()
-                .with_name(StrBytes::from_string(name.clone()))
-                .with_config_operation(operation)
-                .with_value(value.map(|value| StrBytes::from_string(value.clone())))
-        };
-        let (resource_type, name) = resource.wire();
-        let row = AlterConfigsResource::default()
-            .with_resource_type(resource_type)
-            .with_resource_name(StrBytes::from_string(name))
-            .with_configs(changes.iter().map(config).collect());
+        let row = alteration(resource, changes);
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![row])
             .with_validate_only(validate_only);
@@ -334,6 +320,81 @@ impl Client {
         }
     }
 
+    /// [`Self::alter_configs`] for many topics and groups. Returns one result for each, in their order.
+    pub async fn alter_resources(
+        &self,
+        changes: &[(&ConfigResource, &[ConfigChange])],
+        validate_only: bool,
+    ) -> Result<Vec<Result<(), ClientError>>, ClientError> {
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(
+                changes
+                    .iter()
+                    .map(|(resource, changes)| alteration(resource, changes))
+                    .collect(),
+            )
+            .with_validate_only(validate_only);
+        let rows = self.send_controller(&request).await?.responses;
+        let rows = BTreeMap::from_iter(
+            rows.iter()
+                .map(|row| ((row.resource_type, row.resource_name.to_string()), row)),
+        );
+        let result =
+            |(resource, _): &(&ConfigResource, &[ConfigChange])| match rows.get(&resource.wire()) {
+                Some(row) => outcome(&resource.describe(), row.error_code, &row.error_message),
+                None => Err(ClientError::Incomplete {
+                    api: "IncrementalAlterConfigs",
+                    missing: resource.describe(),
+                }),
+            };
+        Ok(changes.iter().map(result).collect())
+    }
+
+    /// The values that are set for each of these topics and groups, in their order. Secrets are left out.
+    pub async fn own_configs(
+        &self,
+        resources: &[ConfigResource],
+    ) -> Result<Vec<Result<BTreeMap<String, String>, ClientError>>, ClientError> {
+        /// A small node limits the elements of a request.
+        const PER_REQUEST: usize = 250;
+        let asking = resources.chunks(PER_REQUEST).map(async |some| {
+            let rows = some.iter().map(ConfigResource::wire).map(|(kind, name)| {
+                DescribeConfigsResource::default()
+                    .with_resource_type(kind)
+                    .with_resource_name(name.into())
+                    .with_configuration_keys(None)
+            });
+            let request = DescribeConfigsRequest::default().with_resources(rows.collect());
+            Ok::<_, ClientError>(self.retrying(|| self.send_any(&request)).await?.results)
+        });
+        let rows = try_join_all(Vec::from_iter(asking))
+            .await?
+            .into_iter()
+            .flatten();
+        let mut rows = BTreeMap::from_iter(
+            rows.map(|row| ((row.resource_type, row.resource_name.to_string()), row)),
+        );
+        let values = |resource: &ConfigResource| {
+            let subject = format!("the configuration of {}", resource.describe());
+            let row = rows
+                .remove(&resource.wire())
+                .ok_or_else(|| ClientError::Incomplete {
+                    api: "DescribeConfigs",
+                    missing: subject.clone(),
+                })?;
+            outcome(&subject, row.error_code, &row.error_message)?;
+            let entries = row
+                .configs
+                .into_iter()
+                .map(ConfigEntry::new)
+                .filter(|it| it.is_set_here(resource));
+            Ok(entries
+                .filter_map(|it| Some((it.name, it.value?)))
+                .collect())
+        };
+        Ok(resources.iter().map(values).collect())
+    }
+
     /// A broker that needs a new advertised address cannot be reached at the old one, so the broker at
     /// the bootstrap address is tried first. Another broker rejects the request.
     async fn alter_at_broker(
@@ -352,6 +413,26 @@ impl Client {
         }
         self.broker(id).await?.send(request).await
     }
+}
+
+fn alteration(resource: &ConfigResource, changes: &[ConfigChange]) -> AlterConfigsResource {
+    let config = |change: &ConfigChange| {
+        let (operation, name, value) = match change {
+            ConfigChange::Set { name, value } => (0, name, Some(value)),
+            ConfigChange::Delete { name } => (1, name, None),
+            ConfigChange::Append { name, value } => (2, name, Some(value)),
+            ConfigChange::Subtract { name, value } => (3, name, Some(value)),
+        };
+        AlterableConfig::default()
+            .with_name(StrBytes::from_string(name.clone()))
+            .with_config_operation(operation)
+            .with_value(value.map(|value| StrBytes::from_string(value.clone())))
+    };
+    let (resource_type, name) = resource.wire();
+    AlterConfigsResource::default()
+        .with_resource_type(resource_type)
+        .with_resource_name(StrBytes::from_string(name))
+        .with_configs(changes.iter().map(config).collect())
 }
 
 #[cfg(test)]

@@ -58,6 +58,7 @@ use klamm_base::metrics::http::Part;
 use klamm_base::tasks::{OwnThread, spawn_vital};
 use klamm_broker::Broker;
 use klamm_broker::membership::leaving;
+use klamm_client::Client;
 use klamm_controller::RunningController;
 use klamm_network::peer::Rejection;
 use klamm_tier::Tier;
@@ -108,6 +109,11 @@ impl Node {
 
     pub fn broker(&self) -> &Arc<Broker> {
         &self.broker
+    }
+
+    /// A new client with the rights of this node.
+    pub fn client(&self) -> Client {
+        self.listening.links.client()
     }
 
     /// Listener names with their bound addresses, one entry per address.

@@ -5,10 +5,10 @@
 
 use std::cell::Cell;
 use std::cmp::Ordering;
-use std::collections::HashMap;
 use std::fmt;
 use std::io::Write;
 
+use foldhash::{HashMap, HashMapExt, HashSet, HashSetExt};
 use serde::de::{self, DeserializeSeed};
 
 use crate::description::Mismatch;
@@ -329,26 +329,31 @@ impl<'de> de::Visitor<'de> for Builder<'_> {
     }
 
     fn visit_map<A: de::MapAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
-        /// Smaller objects are searched for a repeated key without an index.
-        const INDEXED_FROM: usize = 32;
         let inner = self.deeper()?;
-        let mut members: Vec<(String, Value)> = Vec::new();
-        let mut index = HashMap::new();
+        let mut members = Vec::new();
         while let Some(key) = access.next_key::<String>()? {
-            let value = access.next_value_seed(inner)?;
-            let mut first = members.iter().take(INDEXED_FROM);
-            let known = first.position(|(name, _)| *name == key);
-            if let Some(at) = known.or_else(|| index.get(&key).copied()) {
-                members[at].1 = value;
-                continue;
-            }
-            if members.len() >= INDEXED_FROM {
-                index.insert(key.clone(), members.len());
-            }
-            push(&mut members, (key, value));
+            push(&mut members, (key, access.next_value_seed(inner)?));
         }
-        Ok(Value::Object(members))
+        Ok(Value::Object(without_repeated_keys(members)))
     }
+}
+
+fn without_repeated_keys(members: Vec<(String, Value)>) -> Vec<(String, Value)> {
+    let is_distinct = {
+        let mut seen = HashSet::with_capacity(members.len());
+        members.iter().all(|(key, _)| seen.insert(key.as_str()))
+    };
+    if is_distinct {
+        return members;
+    }
+    let (mut distinct, mut places) = (Vec::<(String, Value)>::new(), HashMap::new());
+    for (key, value) in members {
+        match *places.entry(key.clone()).or_insert(distinct.len()) {
+            at if at < distinct.len() => distinct[at].1 = value,
+            _ => distinct.push((key, value)),
+        }
+    }
+    distinct
 }
 
 /// `Vec::push` would reserve four places for the first item, which triples the memory of `[[[0]]]`.

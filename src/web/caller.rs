@@ -80,6 +80,18 @@ impl Caller {
         })
     }
 
+    /// The node itself, for `klamm serve --apply`.
+    pub fn of_node(node: Arc<Node>, session: Arc<Session>) -> Arc<Self> {
+        let client = Arc::new(node.privileged_client()).into();
+        Arc::new(Self {
+            session,
+            node,
+            login: Login::Lasting,
+            session_end: None,
+            client,
+        })
+    }
+
     /// Other requests share its connections. For requests that wait, such as fetches, use
     /// [`lend_client`](Self::lend_client).
     pub fn client(&self) -> &Arc<Client> {

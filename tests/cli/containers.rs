@@ -23,9 +23,15 @@ fn advertised_address_of_a_single_node_can_be_set_and_corrected() {
     let (own, at) = (node.bootstrap(), Terminal::of(node.bootstrap()));
     // Nothing listens at these addresses, so the next command cannot use them.
     let [first, second] = [(); 2].map(|()| format!("127.0.0.1:{}", own_port()));
+    // A broker applies a config after the controller has confirmed it.
+    let is_soon = |address: &str| {
+        crate::support::waiting::eventually(address, || {
+            (advertised(&at, &own) == address).then_some(())
+        })
+    };
     for address in [&first, &second] {
         at.ok(&format!("{SET}=PLAINTEXT://{address}"));
-        assert_eq!(advertised(&at, &own), *address);
+        is_soon(address);
     }
     node.stop();
     node.start_again();
@@ -34,7 +40,7 @@ fn advertised_address_of_a_single_node_can_be_set_and_corrected() {
     assert!(status.contains("advertised.listeners"), "{status}");
     assert!(!status.contains("recover"), "{status}");
     at.ok("config alter --broker 1 --delete-config advertised.listeners");
-    assert_eq!(advertised(&at, &own), own);
+    is_soon(&own);
 
     at.fails(1, &format!("{SET}=OTHER://h:1"), &["not in listeners"]);
     at.fails(1, &format!("{SET}={}", "h".repeat(300)), &["at most 253"]);

@@ -2,6 +2,7 @@
 
 use std::process::{Command, Stdio};
 
+use super::keys::{keyed, places};
 use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
 use crate::support::cluster::Cluster;
@@ -188,8 +189,7 @@ fn lossy_copies_are_rejected() {
         &["cannot be copied to itself"],
     );
     at.fails(2, "topic copy orders", &["<TARGET>"]);
-    at.ok("topic create one");
-    at.fails(1, "topic copy orders one", &["1 partition, orders has 2"]);
+
     at.ok("topic create full -p 2");
     at.ok_with("x\n", "produce full --partition 1");
     at.fails(
@@ -234,4 +234,76 @@ fn progress_is_committed_with_a_retention_of_its_own() {
         commit.starts_with(&[0, 1]) && expiry > year_2500,
         "{commit:?}"
     );
+}
+
+#[test]
+fn copy_with_more_partitions_has_each_key_where_its_producers_put_it() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create orders -p 3");
+    at.ok("topic create direct -p 8");
+    for (input, copied) in [
+        (keyed(100), "Copied 100 records"),
+        (keyed(50), "Copied 50 records"),
+    ] {
+        for topic in ["orders", "direct"] {
+            at.ok_with(&input, &format!("produce {topic} -K : --partitioner crc32"));
+        }
+        assert!(
+            at.ok("topic copy orders wide --partitions 8")
+                .starts_with(copied)
+        );
+    }
+    assert_eq!(places(&at, "wide"), places(&at, "direct"));
+    assert_eq!(at.json("topic list wide")[0]["records"], 150);
+}
+
+#[test]
+fn records_keep_their_meaning_in_a_cluster_with_other_schema_ids() {
+    let (source, target) = (TestNode::start(&[]), TestNode::start(&[]));
+    let (at, there) = (Terminal::at(&source), Terminal::at(&target));
+    let record = |name: &str, first: &str, second: &str| {
+        format!(
+            r#"{{"type":"record","name":"{name}","fields":[{{"name":"{first}","type":"long"}},{{"name":"{second}","type":"long"}}]}}"#
+        )
+    };
+    at.ok_with(
+        &record("Payment", "order", "cents"),
+        "schema register payments-value -",
+    );
+    at.ok_with("\"long\"", "schema register payments-key -");
+    there.ok_with(
+        &record("Refund", "cents", "order"),
+        "schema register refunds-value -",
+    );
+    at.ok("topic create payments -p 4");
+    let input =
+        String::from_iter((0..20).map(|n| format!("{n}\t{{\"order\":{n},\"cents\":1999}}\n")));
+    let produce = "produce payments -K '\t' --encode=key,value";
+    at.ok_with(&input, produce);
+
+    at.ok(&format!("topic copy payments --to {}", target.address()));
+    let decoded = |at: &Terminal| {
+        let lines = at.ok("consume payments --from-beginning -e --decode --print key");
+        std::collections::BTreeSet::from_iter(lines.lines().map(str::to_owned))
+    };
+    assert_eq!(decoded(&there), decoded(&at));
+    let copied = places(&there, "payments");
+    there.ok_with(&input, &format!("{produce} --partitioner murmur2"));
+    assert_eq!(
+        places(&there, "payments"),
+        copied,
+        "producers there find the keys"
+    );
+
+    at.ok(&format!(
+        "topic copy payments raw --keep-schema-ids --to {}",
+        target.address()
+    ));
+    assert_eq!(places(&there, "raw"), places(&at, "payments"));
+
+    there.ok_with("\"int\"", "schema register taken-value -");
+    let refused = format!("topic copy payments taken --to {}", target.address());
+    at.fails(1, &refused, &["schema"]);
+    assert_eq!(there.json("topic list taken")[0]["records"], 0);
 }

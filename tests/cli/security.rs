@@ -328,3 +328,23 @@ fn one_option_starts_a_secured_broker_and_later_starts_need_none() {
     let brokers = at.json(&format!("cluster brokers {server} {profile}"));
     assert_eq!(brokers.as_array().map(Vec::len), Some(2), "{brokers}");
 }
+
+#[test]
+fn permissions_on_topics_cover_the_progress_of_a_copy() {
+    let broker = secured_broker();
+    let at = terminal(&broker);
+    for line in [
+        "topic create orders backup",
+        "user create alice --new-password-file alice",
+        "acl allow alice read orders",
+        "acl allow alice read,write,describe-configs backup",
+    ] {
+        at.ok(&format!("{line} {AS_ADMIN}"));
+    }
+    at.ok_with("one\n", &format!("produce orders {AS_ADMIN}"));
+    let copied = at.ok(&format!("topic copy orders backup {AS_ALICE}"));
+    assert!(copied.starts_with("Copied 1 record"), "{copied}");
+    let of_another =
+        format!("consume orders --group klamm-copy-to-other --from-beginning -n 1 {AS_ALICE}");
+    at.fails(1, &of_another, &["GROUP_AUTHORIZATION_FAILED"]);
+}

@@ -152,3 +152,29 @@ fn scrape_does_not_need_the_bucket_for_records_that_are_only_there() {
     let ran = at.run("topic alter orders -c remote.storage.enable=false -c remote.log.delete.on.disable=true --dry-run");
     ran.failed(0, "topic alter", &["about 2 records"]);
 }
+
+#[test]
+fn progress_of_a_copy_has_no_lag_series() {
+    let port = own_port();
+    let node = TestNode::start(&[
+        &format!("http.listener=127.0.0.1:{port}"),
+        "offsets.topic.num.partitions=1",
+    ]);
+    let at = Terminal::at(&node);
+    at.ok("topic create orders");
+    at.ok_with("a\n", "produce orders --timestamp '3h ago'");
+    at.ok("topic copy orders backup");
+    at.ok("consume orders --group billing --from-beginning -n 1");
+    at.ok_with("b\n", "produce orders --timestamp '2h ago'");
+    let scrape = eventually("the lag of the application", || {
+        let scrape = Http::to(([127, 0, 0, 1], port).into()).get("/metrics").body;
+        let lags = values(&scrape, "klamm_consumergroup_lag_seconds", "billing");
+        lags.iter().any(|it| *it > 3600).then_some(scrape)
+    });
+    let of_copy = Vec::from_iter(
+        scrape
+            .lines()
+            .filter(|it| it.contains("lag") && it.contains("klamm-copy-to-")),
+    );
+    assert_eq!(of_copy, [""; 0]);
+}

@@ -150,6 +150,14 @@ impl<'a> KafkaHome<'a> {
         }
     }
 
+    /// These lines override earlier ones at the next start.
+    pub fn configure(&self, lines: &[&str]) {
+        let file = fs::File::options()
+            .append(true)
+            .open(self.dir.join("server.properties"));
+        writeln!(file.unwrap(), "{}", lines.join("\n")).unwrap();
+    }
+
     /// What the broker has logged since its last start.
     pub fn log(&self) -> String {
         fs::read_to_string(self.dir.join("kafka.log")).unwrap()
@@ -191,6 +199,10 @@ pub struct Kafka {
 }
 
 impl Kafka {
+    pub fn bootstrap(&self) -> &str {
+        &self.bootstrap
+    }
+
     /// Runs a tool of `org.apache.kafka.tools` against this broker.
     pub fn client(&self, class: &str, args: &[&str]) -> String {
         let class = format!("org.apache.kafka.tools.{class}");

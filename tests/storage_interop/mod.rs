@@ -5,7 +5,7 @@
 //! them the tests are skipped with a message.
 
 mod exchange;
-mod kafka;
+pub mod kafka;
 mod tools;
 
 use std::path::Path;

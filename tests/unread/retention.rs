@@ -77,6 +77,7 @@ fn default_retention_waits_for_a_group_through_a_failover() {
     commit(&cluster, "billing", "set", 4);
     commit(&cluster, "billing", "unread", 4);
     commit(&cluster, "search", "unread", 10);
+    commit(&cluster, "klamm-copy-to-backup", "nobodys", 4);
 
     age(&mut cluster, &topics, 8 * DAY);
     wait_for_start(&cluster, "set", 10);

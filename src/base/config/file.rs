@@ -183,14 +183,15 @@ fn lower_first(text: &str) -> String {
     })
 }
 
-struct Entry<'t, 'i> {
-    name: String,
+/// A value with its dotted name.
+pub struct Entry<'t, 'i> {
+    pub name: String,
     /// Where the last part of the key ends in the file.
-    key_end: usize,
-    value: &'t Spanned<DeValue<'i>>,
+    pub key_end: usize,
+    pub value: &'t Spanned<DeValue<'i>>,
 }
 
-fn flatten<'t, 'i>(prefix: String, table: &'t DeTable<'i>, entries: &mut Vec<Entry<'t, 'i>>) {
+pub fn flatten<'t, 'i>(prefix: String, table: &'t DeTable<'i>, entries: &mut Vec<Entry<'t, 'i>>) {
     for (key, value) in table.iter() {
         let part = key.get_ref();
         let name = if prefix.is_empty() {
@@ -219,7 +220,7 @@ fn key_span(text: &str, end: usize) -> Range<usize> {
 }
 
 /// The text of a TOML value; the error names the expected type.
-fn text_of(key: &Key, value: &Spanned<DeValue<'_>>) -> Result<String, String> {
+pub fn text_of(key: &Key, value: &Spanned<DeValue<'_>>) -> Result<String, String> {
     let other = |found: &str| Err(format!("expected {}, found {found}", wanted(key)));
     let numeric = !matches!(
         key.value_type,

@@ -17,7 +17,7 @@ pub mod describe;
 #[cfg(test)]
 mod docs;
 mod dynamic;
-mod file;
+pub mod file;
 pub mod group;
 pub mod http_addresses;
 pub mod identity_sources;

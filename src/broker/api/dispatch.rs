@@ -102,7 +102,9 @@ pub fn dispatch(
     let is_member = session.node().is_some_and(|node| node.id >= 0);
     let is_allowed = |row: &usize| match table::APIS[*row].access {
         Access::Nodes => is_member,
-        Access::Vouched => session.is_vouched_for(),
+        Access::Vouched => {
+            session.is_vouched_for() || session.node().is_some_and(|it| it.id == session.broker.id)
+        }
         Access::Clients | Access::Commands | Access::Strangers => true,
     };
     let Some(row) = table::place(requested.key).filter(is_allowed) else {

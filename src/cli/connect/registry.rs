@@ -148,7 +148,12 @@ impl RegistryOptions {
                 Some(_) => http.map(Authorization::even_unencrypted),
                 None => http,
             };
-            servers.push(Server { url, tls, login });
+            servers.push(Server {
+                url,
+                tls,
+                login,
+                inside: None,
+            });
         }
         Ok(Registry::new(servers, timeout))
     }

@@ -69,7 +69,7 @@ Examples:
   klamm consume orders payments --group billing --from-beginning
   klamm consume jobs --share-group workers --max-messages 1
   klamm consume orders --key customer-42 --from-beginning --exit-at-end
-  klamm consume orders --field 'amount>=100' --header source=web --since 11:00
+  klamm consume orders --field customer.id=7 --header source=web --since 11:00
   klamm consume 'orders-*' --grep 'error|timeout'
   klamm consume orders --decode --last 10 --output json
   klamm consume orders --format '%d %p:%o %k=%v\\n'"

@@ -24,7 +24,7 @@ use super::connect::{Connect, missing_target};
 use super::error::{CliError, Result};
 use super::output::{Format, note};
 use super::runtime;
-use crate::partitioner::PartitionerOption;
+use crate::partitioner::{PartitionerOption, Recognized};
 use crate::when;
 use klamm_base::ErrorCode;
 use klamm_base::config::topic::DELIVERY_DELAY_MAX;
@@ -193,7 +193,9 @@ pub fn run(args: ProduceArgs) -> Result {
 
 impl ProduceArgs {
     async fn run(self, client: Arc<Client>) -> Result {
-        let (producer, mut deliveries) = runtime::unless_interrupted(self.open(&client)).await?;
+        let recognized = runtime::unless_interrupted(self.recognize_partitioner(&client)).await?;
+        let (producer, mut deliveries) =
+            runtime::unless_interrupted(self.open(&client, &recognized)).await?;
         let partitions = producer.topic().partitions.len() as i32;
         if let Some(partition) = self.partition.filter(|partition| *partition >= partitions) {
             let last = partitions - 1;
@@ -218,7 +220,8 @@ impl ProduceArgs {
         let progress = self.progress()?;
         let stop = producer.stopper();
         let limit = self.limit(client.clone());
-        let feeder = Feeder::new(producer, self.template(), encoder, lookup, self.rate, limit);
+        let mut feeder = Feeder::new(producer, self.template(), encoder, lookup, self.rate, limit);
+        feeder.warning_about_keys = recognized.warning;
         let (files, bar) = (self.files.clone(), progress.clone());
         let feeding = thread::spawn(move || source::feed(feeder, &files, &bar));
 
@@ -249,21 +252,27 @@ impl ProduceArgs {
         self.finish(tally, fed, interrupted)
     }
 
-    async fn open(&self, client: &Arc<Client>) -> Result<(Producer, Deliveries)> {
-        let mut options = self.options();
+    async fn recognize_partitioner(&self, client: &Arc<Client>) -> Result<Recognized> {
         let has_keys =
             self.key.is_some() || self.key_separator.is_some() || self.input == FormName::Json;
-        let creates = options.auto_create;
         if has_keys
             && self.partition.is_none()
-            && let Ok(topic) = client.topic(&self.topic, creates).await
+            && let Ok(topic) = client.topic(&self.topic, self.options().auto_create).await
         {
-            options.partitioner = self
-                .partitioner
-                .of(client, &topic)
-                .await
-                .unwrap_or_default();
+            return Ok(self.partitioner.of(client, &topic).await);
         }
+        Ok(Recognized::default())
+    }
+
+    async fn open(
+        &self,
+        client: &Arc<Client>,
+        recognized: &Recognized,
+    ) -> Result<(Producer, Deliveries)> {
+        let options = ProducerOptions {
+            partitioner: recognized.partitioner.unwrap_or_default(),
+            ..self.options()
+        };
         match Producer::open(client.clone(), &self.topic, options).await {
             Err(ClientError::Refused {
                 code: ErrorCode::UnknownTopicOrPartition,

@@ -2,7 +2,8 @@
 
 use clap::{Args, ValueEnum};
 
-use klamm_base::units;
+pub use klamm_client::quotas::limit_words as words;
+use klamm_client::quotas::{bytes, percent};
 use klamm_network::quota::{CONNECTION_CREATION_RATE, QuotaKind};
 
 /// What is limited.
@@ -33,36 +34,6 @@ impl Limit {
             Self::Mutations => QuotaKind::ControllerMutation.key(),
             Self::Connections => CONNECTION_CREATION_RATE,
         }
-    }
-}
-
-/// A limit in words: `produce 10 MB/s`.
-pub fn words(key: &str, value: f64) -> String {
-    match Limit::ALL.into_iter().find(|limit| limit.key() == key) {
-        Some(Limit::Produce) => format!("produce {}/s", whole(value)),
-        Some(Limit::Fetch) => format!("fetch {}/s", whole(value)),
-        Some(Limit::RequestTime) => format!("request time {value} %"),
-        Some(Limit::Mutations) => format!("mutations {value}/s"),
-        Some(Limit::Connections) => format!("connections {value}/s"),
-        None => format!("{key} {value}"),
-    }
-}
-
-/// Bytes in the largest unit that divides them, so that the number is the one that was set.
-fn whole(bytes: f64) -> String {
-    const UNITS: [(&str, u64); 6] = [
-        ("GiB", 1 << 30),
-        ("GB", 1_000_000_000),
-        ("MiB", 1 << 20),
-        ("MB", 1_000_000),
-        ("KiB", 1 << 10),
-        ("kB", 1_000),
-    ];
-    let bytes = bytes as u64;
-    let divides = |(_, unit): &&(&str, u64)| bytes > 0 && bytes.is_multiple_of(*unit);
-    match UNITS.iter().find(divides) {
-        Some((name, unit)) => format!("{} {name}", bytes / unit),
-        None => format!("{bytes} B"),
     }
 }
 
@@ -102,18 +73,6 @@ impl Limits {
         all.filter_map(|(limit, value)| Some((limit.key(), value?)))
             .collect()
     }
-}
-
-fn bytes(text: &str) -> Result<f64, String> {
-    let text = text.strip_suffix("/s").unwrap_or(text);
-    units::size(text).map(|bytes| bytes as f64)
-}
-
-fn percent(text: &str) -> Result<f64, String> {
-    let number = text.trim_end_matches('%').trim();
-    number
-        .parse()
-        .map_err(|_| "expected a number such as 50; 200 is the time of two processor cores".into())
 }
 
 #[cfg(test)]

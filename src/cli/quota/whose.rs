@@ -1,14 +1,10 @@
 //! Whose quota a command is about. Pure.
 
-use std::net::IpAddr;
-
 use clap::Args;
 
 use klamm_base::metadata::access::{QuotaEntity, QuotaName};
-use klamm_base::visible::escaped;
-
-/// The default for all names without a quota of their own.
-const ALL: &str = "*";
+use klamm_client::quotas::{ALL, ip, user};
+pub use klamm_client::quotas::{argument, words};
 
 // The ids differ from those of the login options, which are global.
 #[derive(Args, Clone, Debug, Default)]
@@ -38,42 +34,6 @@ impl Whose {
             ip: name(&self.ip),
         }
     }
-}
-
-/// A name without a type: ACLs call the same user `User:alice`.
-fn user(text: &str) -> Result<String, String> {
-    match text.strip_prefix("User:").unwrap_or(text) {
-        "" => Err("expected the name of a user, such as alice".into()),
-        name => Ok(name.to_owned()),
-    }
-}
-
-fn ip(text: &str) -> Result<String, String> {
-    match text == ALL || text.parse::<IpAddr>().is_ok() {
-        true => Ok(text.to_owned()),
-        false => Err("expected an address such as 10.0.0.7, or '*'".into()),
-    }
-}
-
-/// A name as the arguments have it. `None` if the part is not set.
-pub fn argument(part: &Option<QuotaName>) -> Option<&str> {
-    part.as_ref().map(|name| name.name().unwrap_or(ALL))
-}
-
-/// `user alice with client id app`.
-pub fn words(entity: &QuotaEntity) -> String {
-    let part = |part: &Option<QuotaName>, one: &str, every: &str| match part {
-        None => None,
-        Some(QuotaName::Named(name)) => Some(format!("{one} {}", escaped(name))),
-        Some(QuotaName::Default) => Some(format!("every other {every}")),
-    };
-    let parts = [
-        part(&entity.user, "user", "user"),
-        part(&entity.client_id, "client id", "client id"),
-        part(&entity.ip, "address", "address"),
-    ];
-    let parts: Vec<String> = parts.into_iter().flatten().collect();
-    parts.join(" with ")
 }
 
 #[cfg(test)]

@@ -5,12 +5,14 @@ use std::path::{Component, Path, PathBuf};
 
 use clap::Args;
 
-use super::format::{FormatName, recognize};
+use super::format::FormatName;
 use super::{lookup, reasons};
 use crate::error::{CliError, Result};
 use crate::files;
 use crate::output::note;
 use klamm_base::visible::escaped;
+use klamm_client::registry::Named;
+use klamm_client::registry::recognize;
 use klamm_client::registry::{
     Definition, Pending, Reference, Registry, RegistryError, Stored, Version, in_context_of,
 };
@@ -32,7 +34,7 @@ pub struct FileOptions {
     )]
     format: Option<FormatName>,
     /// Schema that this one refers to. NAME is a full name of Avro, a $ref or the path of an import
-    #[arg(long, value_name = "NAME=SUBJECT[@VERSION]", value_parser = named)]
+    #[arg(long, value_name = "NAME=SUBJECT[@VERSION]")]
     reference: Vec<Named>,
     /// Look for the imports of a .proto file in this directory [default: the directory of the file, and
     /// the current one]
@@ -41,14 +43,6 @@ pub struct FileOptions {
     /// Ignore differences that have no meaning, such as the order of keys
     #[arg(long)]
     pub normalize: bool,
-}
-
-/// A reference on the command line.
-#[derive(Clone)]
-struct Named {
-    name: String,
-    subject: String,
-    version: Version,
 }
 
 /// A schema that is ready for the registry.
@@ -400,20 +394,4 @@ impl Entry {
 fn stays_inside(path: &str) -> bool {
     let mut parts = Path::new(path).components();
     parts.all(|it| matches!(it, Component::Normal(_) | Component::CurDir))
-}
-
-/// A `$ref` can contain `=`, and a subject can contain `@`.
-fn named(text: &str) -> Result<Named, &'static str> {
-    let (name, rest) = text.rsplit_once('=').unwrap_or_default();
-    let with_version = rest.rsplit_once('@');
-    let with_version = with_version.and_then(|(subject, it)| Some((subject, it.parse().ok()?)));
-    let (subject, version) = with_version.unwrap_or((rest, Version::Latest));
-    if name.is_empty() || subject.is_empty() {
-        return Err("expected NAME=SUBJECT or NAME=SUBJECT@VERSION");
-    }
-    Ok(Named {
-        name: name.to_owned(),
-        subject: subject.to_owned(),
-        version,
-    })
 }

@@ -35,6 +35,8 @@ use super::error::CliError;
 use super::output::{self, note};
 use super::startup::kafka_variables::SWITCH;
 use super::{files, private};
+use crate::setup::{self, at_start::Applying};
+use futures_util::future::OptionFuture;
 use klamm_base::config::def::audit::AUDIT_ENABLE;
 use klamm_base::config::listeners::Listener;
 use klamm_base::config::protection::Protection;
@@ -46,6 +48,7 @@ use klamm_base::supervisor;
 use klamm_base::tasks::workers;
 use klamm_base::visible::escaped;
 use klamm_broker::cluster_view::first_topics::FirstTopic;
+use klamm_client::setup::Setup;
 use klamm_node::{Failure, Launch, Machine, Node, StartError, last_start};
 
 /// Longest time for a starting node to close its logs after a signal. Docker waits 10 s.
@@ -87,6 +90,10 @@ pub struct ServeArgs {
         conflicts_with = "from_bucket"
     )]
     topic: Vec<FirstTopic>,
+    /// Apply this file or directory like 'klamm apply', before the node is ready; can be repeated. It never
+    /// deletes records or moves keys
+    #[arg(long, value_name = "PATH", value_parser = files::path(), env = "KLAMM_APPLY", conflicts_with = "from_bucket")]
+    apply: Vec<PathBuf>,
     /// Join the cluster of another node. A data directory with data must belong to that cluster. Sets
     /// `controller.quorum.bootstrap.servers`. Other users of the machine can see a secret here;
     /// prefer --secret-file or the variable KLAMM_CLUSTER_SECRET
@@ -178,7 +185,18 @@ pub fn run(mut args: ServeArgs) -> ExitCode {
         Ok(records) => records.concat(),
         Err(problem) => return wrong(format!("error: {problem}")),
     };
-    let warnings = configuration.warnings.clone();
+    let setup = match (!args.apply.is_empty())
+        .then(|| setup::files::read(&args.apply))
+        .transpose()
+    {
+        Ok(setup) => setup,
+        Err(error) => {
+            output::report(&error);
+            return ExitCode::from(2);
+        }
+    };
+    let mut warnings = configuration.warnings.clone();
+    warnings.extend(setup.iter().flat_map(|it| it.warnings.clone()));
     if args.check {
         for warning in warnings {
             note(format!("warning: {}", escaped(&warning)));
@@ -249,7 +267,7 @@ pub fn run(mut args: ServeArgs) -> ExitCode {
     if let Some(Err(error)) = copy.map(|copy| runtime.block_on(copy.write(&config))) {
         return failed(&error);
     }
-    runtime.block_on(serve(configuration, logging, password, first_users))
+    runtime.block_on(serve(configuration, logging, password, first_users, setup))
 }
 
 fn failed(error: &CliError) -> ExitCode {
@@ -276,6 +294,7 @@ async fn serve(
     logging: Arc<Logging>,
     password: Option<String>,
     mut first_records: Vec<MetadataRecord>,
+    setup: Option<Setup>,
 ) -> ExitCode {
     let failed = |error: &dyn Display| {
         note(format!("error: {error}"));
@@ -302,7 +321,7 @@ async fn serve(
         first_records.splice(..0, secured.first_records());
     }
     // Scripts read the files for clients and use the topics as soon as the node is ready.
-    let needs_preparing = secured.is_some() || !topics.is_empty();
+    let needs_preparing = secured.is_some() || !topics.is_empty() || setup.is_some();
     let launch = Launch {
         first_topics: topics,
         logging: Some(logging),
@@ -343,8 +362,20 @@ async fn serve(
             .iter()
             .map(|it| (it.problem.clone(), it.clone()));
         node.broker().concerns().replace(mounts::KIND, concerns);
+        let applying = setup.as_ref().map(|it| Applying::new(&node, it));
+        let mut unapplied = None;
+        let preparing = async {
+            let mut problems = node.create_first_topics().await;
+            if let Some(applying) = applying
+                && let Some(problem) = applying.before_ready().await
+            {
+                problems.push(problem);
+                unapplied = Some(applying);
+            }
+            problems
+        };
         let creating = tokio::select! {
-            problems = node.create_first_topics() => Ok(problems),
+            problems = preparing => Ok(problems),
             signal = signals.next() => Err(signal),
         };
         match creating {
@@ -373,6 +404,7 @@ async fn serve(
         let failure = tokio::select! {
             signal = signals.next() => return stop(node, signal, signals).await,
             failure = node.failed() => failure,
+            Some(()) = OptionFuture::from(unapplied.map(Applying::keep_trying)) => unreachable!("it never returns"),
         };
         if !matches!(failure, Failure::Recalled) {
             let code = failed(&failure);

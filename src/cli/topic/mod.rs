@@ -50,7 +50,8 @@ enum TopicCommand {
     Alter(alter::Alter),
     /// Delete topics and all their records
     Delete(delete::Delete),
-    /// Add partitions to topics
+    /// Like 'klamm topic alter --partitions', with the number of partitions to add
+    #[command(hide = true)]
     AddPartitions(add_partitions::AddPartitions),
     /// Change the number of replicas of topics
     Replicate(replicate::Replicate),

@@ -4,6 +4,7 @@ pub mod mistakes;
 pub mod names;
 pub mod review;
 pub mod settings;
+pub mod words;
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;

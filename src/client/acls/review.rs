@@ -198,15 +198,8 @@ async fn locks_out(
     let host = author.host;
     let has_administrator = |acls: Vec<Acl>, deleted: &[String]| {
         let authorizer = Authorizer::new(&config, acls.into_iter().map(Arc::new));
-        let may_administer = |user: &str, groups: &Groups| {
-            let (user, kind) = (Principal::user(user), AclResourceType::Cluster);
-            let who = Requester::new(&user, groups);
-            // Without the second right, the commands cannot read what they would change.
-            let needed = [AclOperation::Alter, AclOperation::Describe];
-            needed
-                .into_iter()
-                .all(|it| authorizer.decide(who, host, it, kind, CLUSTER).allowed)
-        };
+        let may_administer =
+            |user: &str, groups: &Groups| administers(&authorizer, user, groups, host);
         // Other groups do not count, because it is unknown whether they have members.
         if !author.groups.is_empty() && own.is_some_and(|own| may_administer(own, &author.groups)) {
             return true;
@@ -215,4 +208,55 @@ async fn locks_out(
         remaining.any(|user| may_administer(user, &Groups::none()))
     };
     Ok(has_administrator(before, &[]) && !has_administrator(after, change.deleted_users))
+}
+
+fn administers(authorizer: &Authorizer, user: &str, groups: &Groups, host: IpAddr) -> bool {
+    let user = Principal::user(user);
+    let who = Requester::new(&user, groups);
+    // Without the second right, the commands cannot read what they would change.
+    let mut needed = [AclOperation::Alter, AclOperation::Describe].into_iter();
+    needed.all(|it| {
+        authorizer
+            .decide(who, host, it, AclResourceType::Cluster, CLUSTER)
+            .allowed
+    })
+}
+
+/// Whether this client could change ACLs with the first list, but not with the second.
+pub async fn locks_out_caller(
+    client: &Client,
+    before: &[Acl],
+    after: &[Acl],
+) -> Result<bool, ClientError> {
+    let config = settings::of_authorizer(client)
+        .await
+        .unwrap_or_default()
+        .config
+        .authorizer;
+    let (author, options) = (Author::of(client).await?, client.options());
+    let is_anonymous = options.credentials.is_none() && options.tls.is_none();
+    let user = client
+        .session()
+        .await?
+        .map(|it| it.user.to_string())
+        .or(author.user);
+    let users = match user.or_else(|| is_anonymous.then(|| "ANONYMOUS".into())) {
+        Some(user) => BTreeSet::from([user]),
+        // Kafka does not tell the name in a certificate or a token. It may be any of these, or one without ACLs.
+        None => {
+            let named = before
+                .iter()
+                .chain(after)
+                .filter_map(|acl| acl.principal.strip_prefix(USER));
+            named.chain([""]).map(str::to_owned).collect()
+        }
+    };
+    let [before, after] =
+        [before, after].map(|acls| Authorizer::new(&config, acls.iter().cloned().map(Arc::new)));
+    let may = |authorizer: &Authorizer, user: &str| {
+        administers(authorizer, user, &author.groups, author.host)
+    };
+    Ok(users
+        .iter()
+        .any(|user| may(&before, user) && !may(&after, user)))
 }

@@ -38,6 +38,8 @@ pub struct Feeder {
     lookup: Option<Lookup>,
     pace: Pace,
     limit: Limit,
+    /// Given once, when the first key is hashed.
+    pub warning_about_keys: Option<String>,
 }
 
 impl Feeder {
@@ -58,6 +60,7 @@ impl Feeder {
             lookup,
             pace: Pace::new(rate),
             limit,
+            warning_about_keys: None,
         }
     }
 
@@ -128,6 +131,10 @@ impl Feeder {
                     "the topic has no partition {partition}; its partitions are 0 to {}",
                     partitions - 1
                 )));
+            }
+            let is_hashed = partition.is_none() && record.key.is_some();
+            if let Some(warning) = self.warning_about_keys.take_if(|_| is_hashed) {
+                warn(&format!("has keys, but {warning}"));
             }
             self.pace.wait();
             if !self.producer.send_blocking(partition, record) {

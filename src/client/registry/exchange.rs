@@ -14,6 +14,8 @@ use tokio::net::TcpStream;
 use super::error::RegistryError;
 use super::server::Server;
 use klamm_network::http::{self, HttpError, LengthLimitError};
+use klamm_protocol::front::{ForwardHttpRequest, Header};
+use klamm_protocol::peer::VERSION;
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 const RESPONSE_BYTES: usize = 128 << 20;
@@ -39,6 +41,23 @@ pub(super) async fn exchange(server: &Server, call: &Call<'_>) -> Result<Bytes, 
         url: url.clone(),
         why: error.to_string(),
     };
+    if let Some(client) = &server.inside {
+        let request = ForwardHttpRequest {
+            method: call.method.to_string().into(),
+            target: call.target.to_owned().into(),
+            headers: vec![Header {
+                name: CONTENT_TYPE.to_string().into(),
+                value: MEDIA_TYPE.into(),
+            }],
+            body: call.body.clone(),
+        };
+        let answer = async { client.any().await?.send_version(&request, VERSION).await };
+        let answer = answer.await.map_err(|error| unreachable(&error))?;
+        return match StatusCode::from_u16(answer.status).map_err(|error| unreachable(&error))? {
+            status if status.is_success() => Ok(answer.body),
+            status => Err(refusal(url, status, &answer.body)),
+        };
+    }
     let login = match &server.login {
         Some(login) => {
             Some(

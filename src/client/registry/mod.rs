@@ -5,6 +5,7 @@ mod copy;
 mod error;
 mod exchange;
 mod failover;
+mod format;
 mod login;
 mod references;
 mod server;
@@ -13,9 +14,11 @@ mod stored;
 pub use copy::{Contents, Copied, Unlisted};
 pub use error::RegistryError;
 pub use failover::Registry;
+pub use format::recognize;
 pub use klamm_schema::framing::Part;
 pub use login::Authorization;
 pub use server::{Server, Url};
 pub use stored::{
-    Definition, Pending, Reference, Registered, Stored, Verdict, Version, in_context, in_context_of,
+    Definition, Named, Pending, Reference, Registered, Stored, Verdict, Version, in_context,
+    in_context_of,
 };

@@ -2,8 +2,10 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use super::login::Authorization;
+use crate::Client;
 use klamm_base::urls::{is_tls, server_of, web_url};
 use klamm_network::connection::Address;
 use klamm_network::security::tls::TlsClient;
@@ -21,6 +23,8 @@ pub struct Server {
     /// Set exactly if the URL begins with `https`.
     pub tls: Option<TlsClient>,
     pub login: Option<Authorization>,
+    /// If it is set, this client inside a node carries the calls, and the URL only appears in messages.
+    pub inside: Option<Arc<Client>>,
 }
 
 /// The errors do not quote the text, which may contain a password.

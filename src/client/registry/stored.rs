@@ -149,3 +149,31 @@ fn read_format<'de, D: Deserializer<'de>>(input: D) -> Result<Format, D::Error> 
 fn write_format<S: Serializer>(format: &Format, output: S) -> Result<S::Ok, S::Error> {
     output.serialize_str(format.name())
 }
+
+/// A reference as people write it: `NAME=SUBJECT` or `NAME=SUBJECT@VERSION`.
+#[derive(Clone, Debug)]
+pub struct Named {
+    pub name: String,
+    pub subject: String,
+    pub version: Version,
+}
+
+impl FromStr for Named {
+    type Err = &'static str;
+
+    /// A `$ref` can contain `=`, and a subject can contain `@`.
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (name, rest) = text.rsplit_once('=').unwrap_or_default();
+        let with_version = rest.rsplit_once('@');
+        let with_version = with_version.and_then(|(subject, it)| Some((subject, it.parse().ok()?)));
+        let (subject, version) = with_version.unwrap_or((rest, Version::Latest));
+        if name.is_empty() || subject.is_empty() {
+            return Err("expected NAME=SUBJECT or NAME=SUBJECT@VERSION");
+        }
+        Ok(Named {
+            name: name.to_owned(),
+            subject: subject.to_owned(),
+            version,
+        })
+    }
+}

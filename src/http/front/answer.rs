@@ -239,12 +239,15 @@ pub(super) async fn forwarded(
         head.headers = forward::from_wire(request.headers);
         let found = entrance.find(&head, None, &mut HeaderMap::new())?;
         route = Some(found.route);
-        let caller = Caller::new(
-            entrance.node.clone(),
-            &session.origin(),
-            Login::Lasting,
-            None,
-        );
+        let caller = match session.node().is_some() {
+            true => Caller::of_node(entrance.node.clone(), session.clone()),
+            false => Caller::new(
+                entrance.node.clone(),
+                &session.origin(),
+                Login::Lasting,
+                None,
+            ),
+        };
         handle(found, head, request.body.into(), caller, true).await
     };
     let (head, body) = finish(answering.await, route).into_parts();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::LazyLock;
 
 use super::tree::{Label, Scalar};
 
@@ -46,7 +47,7 @@ pub struct MessageType {
     /// Sorted by number, without duplicates.
     pub slots: Vec<Slot>,
     /// Positions in `slots`, by name and by JSON name.
-    pub names: BTreeMap<String, usize>,
+    pub names: foldhash::HashMap<String, usize>,
     /// The positions of the required fields.
     pub required: Vec<usize>,
     pub oneofs: Vec<String>,
@@ -107,14 +108,7 @@ impl MessageType {
     }
 }
 
-static NO_MESSAGE: MessageType = MessageType {
-    slots: Vec::new(),
-    names: BTreeMap::new(),
-    required: Vec::new(),
-    oneofs: Vec::new(),
-    nested: Vec::new(),
-    entry: None,
-};
+static NO_MESSAGE: LazyLock<MessageType> = LazyLock::new(MessageType::default);
 static NO_ENUM: EnumType = EnumType {
     default: 0,
     names: BTreeMap::new(),

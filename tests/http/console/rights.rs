@@ -91,6 +91,7 @@ fn every_route_checks_rights() {
         ("POST", "topic-sizes", r#"["salaries"]"#, Hidden("salaries")),
         ("GET", "topic-defaults", "", Hidden(r#""default":"7d""#)),
         ("GET", "topics/salaries", "", Refused),
+        ("GET", "topics/new/growth?total=2", "", Refused),
         ("PUT", "topics/new/partitions", "2", Refused),
         ("GET", "topics/new/settings", "", Refused),
         (

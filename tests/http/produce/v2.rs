@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::cli::keys::places;
+use crate::cli::terminal::Terminal;
 use klamm_protocol::record::batches::batches;
 
 use super::*;
@@ -160,4 +162,20 @@ fn unknown_topics_and_partitions_fail_in_their_receipts() {
         each(&offsets("a%20b"), "error_code"),
         json!([50002, 50002, 50002])
     );
+}
+
+#[test]
+fn keys_follow_the_partitioner_of_the_existing_records() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create t -p 6");
+    let input = String::from_iter((0..20).map(|n| format!("{n}:{n}\n")));
+    at.ok_with(&input, "produce t -K : --partitioner crc32");
+    let before = places(&at, "t");
+    let tombstones = Vec::from_iter((0..20).map(|n| json!({"key": n, "value": null})));
+    v2(&Http::to(node.address()), "json")
+        .post("/topics/t", json!({"records": tombstones}))
+        .ok();
+    assert_eq!(at.json("topic list t")[0]["records"], 40);
+    assert_eq!(places(&at, "t"), before);
 }

@@ -146,13 +146,13 @@ impl Copy {
             ));
         }
         if conversion.source_partitions != conversion.target_partitions {
-            let of_target = self.partitioner.of(&there, &target).await;
+            let of_target = self.partitioner.of(&there, &target).await.announced();
             conversion.partitioner = match of_target {
-                None => self.partitioner.of(&here, &source).await,
+                None => self.partitioner.of(&here, &source).await.announced(),
                 found => found,
             };
         } else if conversion.schema_ids.is_some() {
-            conversion.partitioner = self.partitioner.quietly_of(&here, &source).await;
+            conversion.partitioner = self.partitioner.of(&here, &source).await.partitioner;
         }
 
         let progress = Progress::new(&source, &target, other_cluster, &self.filter.criteria())?;

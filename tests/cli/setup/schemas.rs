@@ -1,0 +1,61 @@
+//! Schemas in files.
+
+use super::MATCHES;
+use crate::cli::terminal::Terminal;
+use crate::support::TestNode;
+
+const ADDRESS: &str =
+    r#"{"type":"record","name":"Address","fields":[{"name":"city","type":"string"}]}"#;
+const ORDER: &str = r#"{"type":"record","name":"Order","fields":[{"name":"to","type":"Address"}]}"#;
+
+#[test]
+fn references_are_registered_first_and_an_incompatible_schema_changes_nothing() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.file("address.avsc", ADDRESS);
+    at.file("order.avsc", ORDER);
+    let schemas = "[schemas.a-order]\nfile = 'order.avsc'\nreferences = ['Address=z-address']\n[schemas.z-address]\nfile = 'address.avsc'\n";
+    at.file("a.toml", schemas);
+    assert!(at.ok("apply a.toml").ends_with("Made 2 changes.\n"));
+    assert_eq!(at.ok("apply a.toml"), MATCHES);
+
+    at.file("address.avsc", ADDRESS.replace("string", "int"));
+    at.file("a.toml", format!("{schemas}[topics.orders]"));
+    at.fails(
+        1,
+        "apply a.toml",
+        &[
+            "a.toml:5: subject z-address",
+            "would reject",
+            "nothing was changed",
+        ],
+    );
+    assert_eq!(at.ok("topic list --names").replace("_schemas\n", ""), "");
+}
+
+#[test]
+fn export_makes_an_empty_registry_equal() {
+    let (node, empty) = (TestNode::start(&[]), TestNode::start(&[]));
+    let (at, there) = (Terminal::at(&node), Terminal::at(&empty));
+    at.ok_with(ADDRESS, "schema register address -");
+    at.ok_with(
+        ORDER,
+        "schema register order - --reference Address=address@1",
+    );
+    // A history that the present level would not allow.
+    at.ok("schema compatibility count --set NONE");
+    at.ok_with("\"int\"", "schema register count -");
+    at.ok_with("\"string\"", "schema register count -");
+    at.ok("schema compatibility count --set FULL");
+    at.file(
+        "p.proto",
+        "syntax = \"proto3\";\nmessage P { string s = 1 [json_name = \"a'''b\"]; }\n",
+    );
+    at.ok("schema register p p.proto");
+
+    let exported = at.ok("export");
+    assert_eq!(at.ok_with(&exported, "apply -"), MATCHES);
+    there.ok_with(&exported, "apply -");
+    assert_eq!(there.ok("export"), exported);
+    assert_eq!(there.ok_with(&exported, "apply -"), MATCHES);
+}
