@@ -10,7 +10,10 @@ type Groups = &'static [(&'static str, &'static str)];
 pub const OF_KLAMM: Groups = &[
     ("Every day", "serve topic produce consume group doctor"),
     ("Applications", "schema share transaction"),
-    ("Operation", "cluster config backup link health"),
+    (
+        "Operation",
+        "cluster config apply export backup link health",
+    ),
     ("Security", "user acl quota login logout whoami audit"),
     ("Tools", "bench dump completion man version"),
 ];
@@ -67,7 +70,10 @@ pub fn grouped(command: Command) -> Command {
     }
     debug_assert_eq!(
         count,
-        command.get_subcommands().count(),
+        command
+            .get_subcommands()
+            .filter(|it| !it.is_hide_set())
+            .count(),
         "each command needs a group"
     );
     let template = format!(

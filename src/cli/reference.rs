@@ -111,6 +111,7 @@ fn section(text: &mut String, command: &Command, depth: usize, shared: &[String]
     let _ = writeln!(text, "{}.", cell(about.trim_end_matches('.')));
     let inner: Vec<&Command> = command
         .get_subcommands()
+        .filter(|it| !it.is_hide_set())
         .filter(|command| command.get_name() != "help")
         .collect();
     if inner.is_empty() {

@@ -184,6 +184,9 @@ impl ConfigEntry {
     }
 }
 
+/// One result for each resource, in their order.
+pub type PerResource<T> = Vec<Result<T, ClientError>>;
+
 impl Client {
     /// Returns all keys of a resource, in the broker's order.
     pub fn describe_configs<'a>(
@@ -350,49 +353,62 @@ impl Client {
         Ok(changes.iter().map(result).collect())
     }
 
+    /// All keys of each of these topics and groups, in their order.
+    pub fn describe_resources<'a>(
+        &'a self,
+        resources: &'a [ConfigResource],
+        synonyms: bool,
+    ) -> BoxFuture<'a, Result<PerResource<Vec<ConfigEntry>>, ClientError>> {
+        /// A small node limits the elements of a request.
+        const PER_REQUEST: usize = 250;
+        Box::pin(async move {
+            let asking = Vec::from_iter(resources.chunks(PER_REQUEST).map(async |some| {
+                let rows = some.iter().map(ConfigResource::wire).map(|(kind, name)| {
+                    DescribeConfigsResource::default()
+                        .with_resource_type(kind)
+                        .with_resource_name(name.into())
+                        .with_configuration_keys(None)
+                });
+                let request = DescribeConfigsRequest::default()
+                    .with_resources(rows.collect())
+                    .with_include_synonyms(synonyms);
+                Ok::<_, ClientError>(self.retrying(|| self.send_any(&request)).await?.results)
+            }));
+            let rows = try_join_all(asking).await?.into_iter().flatten();
+            let rows = BTreeMap::from_iter(
+                rows.map(|row| ((row.resource_type, row.resource_name.to_string()), row)),
+            );
+            let entries = |resource: &ConfigResource| {
+                let row = rows
+                    .get(&resource.wire())
+                    .ok_or_else(|| ClientError::Incomplete {
+                        api: "DescribeConfigs",
+                        missing: resource.describe(),
+                    })?;
+                outcome(&resource.describe(), row.error_code, &row.error_message)?;
+                Ok(row.configs.iter().cloned().map(ConfigEntry::new).collect())
+            };
+            Ok(resources.iter().map(entries).collect())
+        })
+    }
+
     /// The values that are set for each of these topics and groups, in their order. Secrets are left out.
     pub async fn own_configs(
         &self,
         resources: &[ConfigResource],
-    ) -> Result<Vec<Result<BTreeMap<String, String>, ClientError>>, ClientError> {
-        /// A small node limits the elements of a request.
-        const PER_REQUEST: usize = 250;
-        let asking = resources.chunks(PER_REQUEST).map(async |some| {
-            let rows = some.iter().map(ConfigResource::wire).map(|(kind, name)| {
-                DescribeConfigsResource::default()
-                    .with_resource_type(kind)
-                    .with_resource_name(name.into())
-                    .with_configuration_keys(None)
-            });
-            let request = DescribeConfigsRequest::default().with_resources(rows.collect());
-            Ok::<_, ClientError>(self.retrying(|| self.send_any(&request)).await?.results)
-        });
-        let rows = try_join_all(Vec::from_iter(asking))
-            .await?
-            .into_iter()
-            .flatten();
-        let mut rows = BTreeMap::from_iter(
-            rows.map(|row| ((row.resource_type, row.resource_name.to_string()), row)),
-        );
-        let values = |resource: &ConfigResource| {
-            let subject = format!("the configuration of {}", resource.describe());
-            let row = rows
-                .remove(&resource.wire())
-                .ok_or_else(|| ClientError::Incomplete {
-                    api: "DescribeConfigs",
-                    missing: subject.clone(),
-                })?;
-            outcome(&subject, row.error_code, &row.error_message)?;
-            let entries = row
-                .configs
-                .into_iter()
-                .map(ConfigEntry::new)
-                .filter(|it| it.is_set_here(resource));
-            Ok(entries
-                .filter_map(|it| Some((it.name, it.value?)))
-                .collect())
-        };
-        Ok(resources.iter().map(values).collect())
+    ) -> Result<PerResource<BTreeMap<String, String>>, ClientError> {
+        let own =
+            |(resource, entries): (&ConfigResource, Result<Vec<ConfigEntry>, ClientError>)| {
+                let entries = entries?.into_iter().filter(|it| it.is_set_here(resource));
+                Ok(entries
+                    .filter_map(|it| Some((it.name, it.value?)))
+                    .collect())
+            };
+        Ok(resources
+            .iter()
+            .zip(self.describe_resources(resources, false).await?)
+            .map(own)
+            .collect())
     }
 
     /// A broker that needs a new advertised address cannot be reached at the old one, so the broker at

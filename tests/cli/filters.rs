@@ -71,8 +71,10 @@ fn consume_copy_and_pending_select_the_same_records() {
                 "{filter}"
             );
         }
-        let pending = at.ok(&format!("share pending workers {filter}"));
-        let listed = Vec::from_iter((1..=4).filter(|id| pending.contains(&format!("k{id}"))));
+        let pending = at.json(&format!("share pending workers {filter}"));
+        let jobs = pending["unfinished"].as_array().unwrap().iter();
+        let mut listed = Vec::from_iter(jobs.map(|it| it["offset"].as_i64().unwrap() + 1));
+        listed.sort();
         assert_eq!(listed, expected, "{filter}: {pending}");
     }
 }

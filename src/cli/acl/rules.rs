@@ -102,7 +102,7 @@ pub fn concerns(pattern: &AclResource, name: &AclResource) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use klamm_base::metadata::access::{Acl, AclPermission};
+    use klamm_base::metadata::access::AclPermission;
 
     fn resources(topics: &[&str], groups: &[&str]) -> Vec<AclResource> {
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();

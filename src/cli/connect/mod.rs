@@ -289,22 +289,31 @@ pub async fn meant_partitions(
 ) -> Result<Vec<TopicPartition>> {
     let mut all = Vec::new();
     let names = Vec::from_iter(topics.iter().map(|it| &*it.topic));
-    for (wanted, topic) in topics.iter().zip(existing_topics(client, &names).await?) {
-        let present: Vec<i32> = topic.partitions.iter().map(|p| p.partition).collect();
-        let selected = wanted.select(&present).map_err(|missing| {
-            let last = present.len() as i32 - 1;
-            CliError::failed(format!(
-                "topic {} has no partition {missing}; its partitions are 0 to {last}",
-                topic.name
-            ))
-        })?;
-        all.extend(
-            selected
-                .into_iter()
-                .map(|partition| TopicPartition::new(topic.name.as_str(), partition)),
-        );
+    for (wanted, found) in topics.iter().zip(client.topics(&names).await) {
+        all.extend(meant_in(client, wanted, found).await?);
     }
     Ok(all)
+}
+
+/// `found` is the metadata of the topic that `wanted` names.
+pub async fn meant_in(
+    client: &Client,
+    wanted: &TopicPartitions,
+    found: Result<Topic, ClientError>,
+) -> Result<Vec<TopicPartition>> {
+    let topic = explained(client, &wanted.topic, found).await?;
+    let present: Vec<i32> = topic.partitions.iter().map(|p| p.partition).collect();
+    let selected = wanted.select(&present).map_err(|missing| {
+        let last = present.len() as i32 - 1;
+        CliError::failed(format!(
+            "topic {} has no partition {missing}; its partitions are 0 to {last}",
+            topic.name
+        ))
+    })?;
+    Ok(selected
+        .into_iter()
+        .map(|partition| TopicPartition::new(topic.name.as_str(), partition))
+        .collect())
 }
 
 #[cfg(test)]

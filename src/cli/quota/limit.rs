@@ -78,6 +78,7 @@ impl Limits {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use klamm_client::quotas::whole;
 
     #[test]
     fn limits_have_units() {

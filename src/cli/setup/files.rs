@@ -28,7 +28,13 @@ pub fn read(paths: &[PathBuf]) -> Result<Setup> {
     }
     let mut setup = Setup::default();
     for path in files {
-        let (name, text) = read_input(&path, FILE_BYTES)?;
+        let (name, text) = match read_input(&path, FILE_BYTES) {
+            Ok(input) => input,
+            Err(error) => {
+                setup.mistakes.push(error.to_string());
+                continue;
+            }
+        };
         let directory = path.parent().unwrap_or(Path::new(""));
         setup.add_file(&name, &text, &|schema| {
             read_text(&directory.join(schema)).map_err(|error| error.to_string())

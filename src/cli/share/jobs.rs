@@ -104,7 +104,11 @@ impl Pending {
                 .await?;
             pending.keep_page(0, self.limit.into());
         }
-        format.print(&pending, || table(&pending))?;
+        let is_empty = pending.unfinished.is_empty() && pending.scheduled.is_empty();
+        format.print(&pending, || match is_empty && selection.is_some() {
+            true => "No listed job matches the filter.\n".into(),
+            false => table(&pending),
+        })?;
         if !format.is_json() {
             self.add_notes(&pending);
         }

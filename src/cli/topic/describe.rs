@@ -145,11 +145,9 @@ impl Describe {
             if filters && partitions.is_empty() {
                 continue;
             }
-            described.push(Described {
-                configs: configs(client, &topic.name).await?,
-                ..describe(topic, partitions)
-            });
+            described.push(describe(topic, partitions));
         }
+        add_configs(client, &mut described).await?;
         if !filters {
             let topics = Vec::from_iter(metadata.topics.values());
             let compaction = add_compaction(client, &metadata, &mut described);
@@ -192,26 +190,35 @@ fn describe(topic: &Topic, partitions: Vec<Row>) -> Described {
     }
 }
 
-/// Keys that are set on the topic itself. Empty if the broker does not return its configuration.
-async fn configs(client: &Client, name: &str) -> Result<Vec<Config>> {
-    let resource = ConfigResource::Topic(name.to_owned());
-    let entries = match client.describe_configs(&resource, false).await {
-        Ok(entries) => entries,
-        Err(ClientError::Version { .. }) => return Ok(Vec::new()),
-        Err(error) if error.code() == Some(klamm_base::ErrorCode::TopicAuthorizationFailed) => {
-            return Ok(Vec::new());
-        }
-        Err(error) => return Err(error.into()),
+/// A topic gets none if the broker does not return its configuration.
+async fn add_configs(client: &Client, described: &mut [Described]) -> Result {
+    let resources = Vec::from_iter(
+        described
+            .iter()
+            .map(|it| ConfigResource::Topic(it.name.clone())),
+    );
+    let all = match client.describe_resources(&resources, false).await {
+        Err(ClientError::Version { .. }) => return Ok(()),
+        all => all?,
     };
-    let set = entries
-        .into_iter()
-        .filter(|entry| entry.is_set_here(&resource));
-    Ok(set
-        .map(|entry| Config {
-            name: entry.name,
-            value: entry.value,
-        })
-        .collect())
+    for ((topic, resource), entries) in described.iter_mut().zip(&resources).zip(all) {
+        let entries = match entries {
+            Err(error) if error.code() == Some(klamm_base::ErrorCode::TopicAuthorizationFailed) => {
+                continue;
+            }
+            entries => entries?,
+        };
+        let set = entries
+            .into_iter()
+            .filter(|entry| entry.is_set_here(resource));
+        topic.configs = set
+            .map(|entry| Config {
+                name: entry.name,
+                value: entry.value,
+            })
+            .collect();
+    }
+    Ok(())
 }
 
 /// Adds the compaction state, if the leader returns it.

@@ -3,7 +3,7 @@
 use clap::Args;
 use serde::Serialize;
 
-use crate::connect::meant_partitions;
+use crate::connect::meant_in;
 use crate::error::{CliError, Result};
 use crate::outcome::tell_failures;
 use crate::output::{Format, Table, or_dash, report};
@@ -68,8 +68,9 @@ impl Offsets {
             IsolationLevel::ReadUncommitted
         };
         let (mut partitions, mut errors) = (Vec::new(), Vec::new());
-        for topic in &self.topics {
-            match meant_partitions(client, std::slice::from_ref(topic)).await {
+        let names = Vec::from_iter(self.topics.iter().map(|it| &*it.topic));
+        for (topic, found) in self.topics.iter().zip(client.topics(&names).await) {
+            match meant_in(client, topic, found).await {
                 Ok(meant) => partitions.extend(meant),
                 // A missing topic must not hide the others. Other errors would affect all topics.
                 Err(error @ (CliError::NoTopic { .. } | CliError::Failed { .. }))

@@ -36,6 +36,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Records that expire within this time count, too. It is the default pause between two checks of retention.
 const SOON_MS: i64 = 300_000;
 
+/// A resource with the changes of its configs.
+pub type Alteration<'a> = (&'a ConfigResource, &'a [ConfigChange]);
+
 /// By partition: the offset from which records stay. `None` if that is unknown.
 type Cuts = BTreeMap<TopicPartition, Option<Offset>>;
 
@@ -70,11 +73,20 @@ impl Client {
         resource: &'a ConfigResource,
         changes: &'a [ConfigChange],
     ) -> BoxFuture<'a, Loss> {
+        Box::pin(async move { self.loss_of_all_changes(&[(resource, changes)]).await })
+    }
+
+    /// The sum for several topics.
+    pub fn loss_of_all_changes<'a>(&'a self, all: &'a [Alteration<'a>]) -> BoxFuture<'a, Loss> {
+        let concerned = all
+            .iter()
+            .filter(|(_, changes)| changes.iter().any(retention::is_concerned));
+        let concerned = Vec::from_iter(concerned.copied());
         Box::pin(async move {
-            if !changes.iter().any(retention::is_concerned) {
-                return Loss::default();
+            match concerned.is_empty() {
+                true => Loss::default(),
+                false => in_time(self.count_changes(&concerned)).await,
             }
-            in_time(self.count_changes(resource, changes)).await
         })
     }
 
@@ -116,24 +128,30 @@ impl Client {
         Ok(loss)
     }
 
-    async fn count_changes(
-        &self,
-        resource: &ConfigResource,
-        changes: &[ConfigChange],
-    ) -> Result<Loss, ClientError> {
-        let names: Vec<String> = match resource {
-            ConfigResource::Topic(name) => vec![name.clone()],
-            _ => self
-                .metadata(Topics::All, false)
-                .await?
-                .topics
-                .into_keys()
-                .collect(),
-        };
-        let names = Vec::from_iter(names.iter().map(String::as_str));
+    async fn count_changes(&self, all: &[Alteration<'_>]) -> Result<Loss, ClientError> {
+        let (mut by_topic, mut is_for_all) = (BTreeMap::new(), false);
+        for alteration in all {
+            let names = match alteration.0 {
+                ConfigResource::Topic(name) => vec![name.clone()],
+                _ => {
+                    is_for_all = true;
+                    self.metadata(Topics::All, false)
+                        .await?
+                        .topics
+                        .into_keys()
+                        .collect()
+                }
+            };
+            by_topic.extend(names.into_iter().map(|name| (name, *alteration)));
+        }
+        let names = Vec::from_iter(by_topic.keys().map(String::as_str));
         let mut held = Holds::default();
-        if changes.iter().any(retention::ends_holds) && !names.is_empty() {
-            let metadata = self.metadata(Topics::Named(&names), false).await?;
+        let ending = by_topic
+            .iter()
+            .filter(|(_, (_, changes))| changes.iter().any(retention::ends_holds));
+        let ending = Vec::from_iter(ending.map(|(name, _)| name.as_str()));
+        if !ending.is_empty() {
+            let metadata = self.metadata(Topics::Named(&ending), false).await?;
             held = self
                 .held_records(&Vec::from_iter(metadata.topics.values()))
                 .await;
@@ -142,6 +160,9 @@ impl Client {
         let mut tightened = BTreeMap::new();
         let (mut endangered, mut undelayed) = (BTreeSet::new(), BTreeSet::new());
         for (name, entries) in self.describe_keys(&names, Some(&CONFIGS)).await? {
+            let Some((resource, changes)) = by_topic.get(&name) else {
+                continue;
+            };
             match entries {
                 Ok(entries) => {
                     let before = Retention::of(&entries);
@@ -160,9 +181,7 @@ impl Client {
                 Err(error) => loss.obstacle = Some(error.to_string()),
             }
         }
-        if !matches!(resource, ConfigResource::Topic(_))
-            && !matches!(self.hides_topics().await, Ok(false))
-        {
+        if is_for_all && !matches!(self.hides_topics().await, Ok(false)) {
             loss.obstacle = Some("this user may not see all topics".into());
         }
         if !tightened.is_empty() {

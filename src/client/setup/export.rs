@@ -78,9 +78,9 @@ impl Exported {
     async fn topics(&mut self, client: &Client) -> Result<(), PlanError> {
         let mut metadata = client.metadata(Topics::All, false).await?;
         client.add_reassignments(&mut metadata).await;
-        if client.hides_topics().await? {
+        if may_miss_topics(client).await? {
             self.gaps
-                .push("this user may not describe all topics".into());
+                .push("this user may not describe all topics, so some may be missing".into());
         }
         let registry_topic = client.registry_topic().await?;
         let topics = metadata.topics.values().filter(|it| {
@@ -209,4 +209,16 @@ impl Exported {
         }
         Ok(())
     }
+}
+
+/// Kafka does not say whether it hides topics. But it admits that a topic is unknown only to those who may describe it.
+async fn may_miss_topics(client: &Client) -> Result<bool, ClientError> {
+    const ANY: &str = "klamm-export-may-describe-any-topic";
+    if client.any().await?.versions().is_klamm() {
+        return Ok(!matches!(client.hides_topics().await, Ok(false)));
+    }
+    let topics = client.metadata(Topics::Named(&[ANY]), false).await?.topics;
+    Ok(topics
+        .values()
+        .any(|it| it.error == Some(ErrorCode::TopicAuthorizationFailed)))
 }

@@ -95,11 +95,7 @@ pub fn plan<'a>(
         plan.steps.sort_by_key(|it| it.change.phase());
         plan.validate().await;
         plan.check()?;
-        plan.risks = all(plan.steps.iter().map(|it| plan.risk_of(it)))
-            .await
-            .into_iter()
-            .flatten()
-            .collect();
+        plan.risks = plan.find_risks().await;
         Ok(plan)
     })
 }
@@ -433,24 +429,27 @@ impl Plan<'_> {
         }
     }
 
-    async fn risk_of(&self, step: &Step) -> Option<String> {
-        match &step.change {
-            Change::Configure {
-                resource: resource @ ConfigResource::Topic(_),
-                changes,
-                ..
-            } => self
-                .client
-                .loss_of_changes(resource, changes)
-                .await
-                .warning(),
-            Change::Grow {
-                topic,
-                before,
-                after,
-            } => warning_of_growth(self.client, topic, *before, *after).await,
-            _ => None,
+    async fn find_risks(&self) -> Vec<String> {
+        let (mut altered, mut growing) = (Vec::new(), Vec::new());
+        for step in &self.steps {
+            match &step.change {
+                Change::Configure {
+                    resource: resource @ ConfigResource::Topic(_),
+                    changes,
+                    ..
+                } => altered.push((resource, &changes[..])),
+                Change::Grow {
+                    topic,
+                    before,
+                    after,
+                } => growing.push(warning_of_growth(self.client, topic, *before, *after)),
+                _ => {}
+            }
         }
+        let loss = self.client.loss_of_all_changes(&altered).await.warning();
+        loss.into_iter()
+            .chain(all(growing.into_iter()).await.into_iter().flatten())
+            .collect()
     }
 }
 

@@ -13,6 +13,8 @@ use klamm_client::configs::{ConfigChange, ConfigEntry, ConfigResource, ConfigSou
 use klamm_web::{Error, Request, StatusCode, response};
 
 const TOPIC_KIND: &str = "KafkaTopicConfig";
+/// Limits the memory for the configs of many topics.
+const TOPICS_AT_ONCE: usize = 100;
 const BROKER_KIND: &str = "KafkaBrokerConfig";
 
 /// What has a configuration.
@@ -66,7 +68,7 @@ pub async fn of_all_brokers(_: Arc<()>, request: Request) -> CallResult {
     let mut list = List::new(BROKER_KIND, call.cluster.below("brokers/-/configs"));
     for id in call.brokers().await?.brokers.into_keys() {
         let owner = Owner::new(&call, ConfigResource::Broker(id));
-        owner.add_to(&mut list, &call).await?;
+        owner.add_to(&mut list, owner.entries(&call).await?);
     }
     Ok(list.response([]))
 }
@@ -75,16 +77,21 @@ pub async fn of_all_brokers(_: Arc<()>, request: Request) -> CallResult {
 pub async fn of_all_topics(_: Arc<()>, request: Request) -> CallResult {
     let call = Call::new(request)?;
     let topics = call.topics().await?.filter(|topic| !topic.internal);
-    let names: Vec<_> = topics.map(|topic| topic.name).collect();
+    let resources = Vec::from_iter(topics.map(|topic| ConfigResource::Topic(topic.name)));
     let mut list = List::new(TOPIC_KIND, call.cluster.below("topics/-/configs"));
+    // After an error the JSON stays open, so that no client takes the list for complete.
     Ok(response::stream(async move |sink| {
-        for name in names {
-            let owner = Owner::new(&call, ConfigResource::Topic(name));
-            match owner.add_to(&mut list, &call).await {
-                Ok(()) => sink.send(list.take()).await,
-                Err(error) if matches!(error.code, 40301 | 40403) => {}
-                // The JSON stays open, so that no client takes the list for complete.
-                Err(_) => return,
+        for some in resources.chunks(TOPICS_AT_ONCE) {
+            let Ok(all) = call.client.describe_resources(some, true).await else {
+                return;
+            };
+            for (resource, entries) in some.iter().zip(all) {
+                match entries.map_err(Error::from) {
+                    Ok(entries) => Owner::new(&call, resource.clone()).add_to(&mut list, entries),
+                    Err(error) if matches!(error.code, 40301 | 40403) => continue,
+                    Err(_) => return,
+                }
+                sink.send(list.take()).await;
             }
         }
         sink.send(list.end()).await;
@@ -125,18 +132,31 @@ pub async fn alter(_: Arc<()>, request: Request) -> CallResult {
 pub async fn alter_topics(_: Arc<()>, request: Request) -> CallResult {
     let mut call = Call::new(request)?;
     let body: Changes<TopicChanges> = call.body().await?;
-    let mut checked = Vec::new();
+    let (mut resources, mut wanted) = (Vec::new(), Vec::new());
     for topic in body.data {
-        let owner = Owner::new(&call, ConfigResource::Topic(topic.topic_name.clone()));
-        let changes = changes(topic.configs)?;
-        owner.check_keys(&call, &changes).await?;
-        checked.push((topic.topic_name, changes));
+        resources.push(ConfigResource::Topic(topic.topic_name));
+        wanted.push(changes(topic.configs)?);
+    }
+    for (some, wanted) in resources
+        .chunks(TOPICS_AT_ONCE)
+        .zip(wanted.chunks(TOPICS_AT_ONCE))
+    {
+        let described = call.client.describe_resources(some, false).await?;
+        for ((resource, changes), entries) in some.iter().zip(wanted).zip(described) {
+            Owner::new(&call, resource.clone()).check_keys_in(&entries?, changes)?;
+        }
     }
     let (validate_only, mut failures) = (body.validate_only == Some(true), Vec::new());
-    for (name, changes) in checked {
-        let owner = Owner::new(&call, ConfigResource::Topic(name.clone()));
-        if let Err(Error { code, message }) = owner.apply(&call, &changes, validate_only).await {
-            failures.push(json!({"topic_name": name, "error_code": code, "message": message}));
+    let all = Vec::from_iter(resources.iter().zip(wanted.iter().map(Vec::as_slice)));
+    for some in all.chunks(TOPICS_AT_ONCE) {
+        let results = call.client.alter_resources(some, validate_only).await;
+        let results = results.unwrap_or_else(|error| vec![Err(error); some.len()]);
+        for ((resource, _), result) in some.iter().zip(results) {
+            if let (ConfigResource::Topic(name), Err(Error { code, message })) =
+                (resource, result.map_err(Error::from))
+            {
+                failures.push(json!({"topic_name": name, "error_code": code, "message": message}));
+            }
         }
     }
     if failures.is_empty() {
@@ -196,11 +216,11 @@ impl Owner {
         Ok(entries)
     }
 
-    async fn add_to(&self, list: &mut List, call: &Call) -> Result<(), Error> {
-        for entry in self.entries(call).await? {
-            list.push(self.shown(&entry));
-        }
-        Ok(())
+    fn add_to(&self, list: &mut List, mut entries: Vec<ConfigEntry>) {
+        entries.sort_by(|a, b| a.name.cmp(&b.name));
+        entries
+            .iter()
+            .for_each(|entry| list.push(self.shown(entry)));
     }
 
     fn find<'a>(&self, entries: &'a [ConfigEntry], name: &str) -> Result<&'a ConfigEntry, Error> {
@@ -211,13 +231,20 @@ impl Owner {
     }
 
     async fn check_keys(&self, call: &Call, changes: &[ConfigChange]) -> Result<(), Error> {
-        let entries = self.entries(call).await?;
+        self.check_keys_in(&self.entries(call).await?, changes)
+    }
+
+    fn check_keys_in(
+        &self,
+        entries: &[ConfigEntry],
+        changes: &[ConfigChange],
+    ) -> Result<(), Error> {
         let is_broker = matches!(self.resource, ConfigResource::Broker(_));
         for change in changes {
             if let ConfigChange::Set { name, .. } | ConfigChange::Delete { name } = change
                 && !(is_broker && is_listed_only_if_set(name))
             {
-                self.find(&entries, name)?;
+                self.find(entries, name)?;
             }
         }
         Ok(())

@@ -87,7 +87,7 @@ fn follow_files(at: &Terminal) {
     for line in [
         "[topics.orders]",
         "[groups.billing]",
-        "fetch = \"10MiB\"",
+        "fetch = \"10 MiB\"",
         "topics = [\"team.*\"]",
     ] {
         assert!(exported.contains(line), "{exported}");
@@ -116,7 +116,7 @@ fn follow_files(at: &Terminal) {
     at.file("team.toml", "[topics.'team.a']\nconfig.retention.ms = '9d'");
     at.ok(&by("team", "apply team.toml"));
     assert_eq!(at.ok(&by("team", "apply team.toml")), MATCHES);
-    let partial = at.run(&by("team", "export"));
+    let partial = at.run(&by("team", "export --only topics"));
     assert_eq!(partial.code, Some(3), "{partial:?}");
     assert!(
         partial.stdout.starts_with("# Incomplete: ") && partial.stdout.contains("team.a"),

@@ -41,7 +41,7 @@ fn second_run_changes_nothing_and_a_dry_run_reports_drift() {
         "+ topic dlq.jobs: errors.deadletterqueue.group.enable=true\n\
          + topic orders: 3 partitions, retention.ms=30d\n\
          ~ group workers: errors.deadletterqueue.topic.name default -> dlq.jobs\n\
-         ~ quota of user alice: produce 10MiB/s\n\
+         ~ quota of user alice: produce 10 MiB/s\n\
          Would make 4 changes.\n"
     );
     assert_eq!(at.ok("topic list --names"), "");

@@ -132,10 +132,13 @@ impl Call<'_> {
 
     /// `partitions` are sorted.
     async fn check_existence(&self, partitions: &[TopicPartition]) -> Result<(), Error> {
-        for of_topic in partitions.chunk_by(|a, b| a.topic == b.topic) {
-            let name = &of_topic[0].topic;
-            self.check_topic(name)?;
-            let topic = self.caller.client().topic(name, false).await;
+        let by_topic = Vec::from_iter(partitions.chunk_by(|a, b| a.topic == b.topic));
+        let names = Vec::from_iter(by_topic.iter().map(|it| &*it[0].topic));
+        names.iter().try_for_each(|name| self.check_topic(name))?;
+        for (of_topic, topic) in by_topic
+            .into_iter()
+            .zip(self.caller.client().topics(&names).await)
+        {
             let numbers = 0..topic.map_err(kafka_error)?.partitions.len() as i32;
             if let Some(unknown) = of_topic.iter().find(|it| !numbers.contains(&it.partition)) {
                 return Err(no_partition(unknown));
