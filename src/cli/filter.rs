@@ -14,7 +14,7 @@ use klamm_client::search::{Criteria, Search, Selection};
 #[command(next_help_heading = "Filter")]
 #[group(id = "filter", multiple = true)]
 pub struct FilterOptions {
-    /// Only records with this key: text, JSON in any layout, or bytes as in 0x00ff
+    /// Only records with this key: text, JSON with any whitespace, or bytes as in 0x00ff
     #[arg(long, short)]
     key: Option<String>,
     /// Only records with this header; can be repeated
@@ -94,6 +94,9 @@ fn field(text: &str) -> Result<Search, &'static str> {
     );
     Ok(Search::Field(
         path.trim().into(),
-        rest.strip_prefix('=').unwrap_or(rest).into(),
+        rest.strip_prefix("==")
+            .or(rest.strip_prefix('='))
+            .unwrap_or(rest)
+            .into(),
     ))
 }

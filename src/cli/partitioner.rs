@@ -5,7 +5,8 @@ use std::sync::Arc;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
-use crate::output::note;
+use crate::error::{CliError, Result};
+use klamm_base::ErrorCode;
 use klamm_client::Client;
 use klamm_client::keys::sample;
 use klamm_client::metadata::Topic;
@@ -26,6 +27,43 @@ fn parser() -> impl TypedValueParser<Value = Partitioner> {
 }
 
 impl PartitionerOption {
+    /// For a copy into another number of partitions. `None` if no key is hashed.
+    pub async fn for_copy(
+        &self,
+        source: (&Arc<Client>, &Topic),
+        target: (&Arc<Client>, &Topic),
+    ) -> Result<Option<Partitioner>> {
+        if self.partitioner.is_some() || target.1.partitions.len() == 1 {
+            return Ok(self.partitioner);
+        }
+        let mut has_keys = false;
+        for (client, topic) in [target, source] {
+            let count = topic.partitions.len() as i32;
+            let sample = match sample(client, &topic.name, count).await {
+                Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => continue,
+                sample => sample?,
+            };
+            let placement = sample.placement(count);
+            has_keys |= placement.sampled > 0;
+            if sample.is_ambiguous(count) {
+                continue;
+            }
+            if placement.elsewhere == 0 || placement.earlier_count.is_some() {
+                return Ok(Some(placement.partitioner));
+            }
+        }
+        if !has_keys {
+            return Ok(None);
+        }
+        Err(CliError::failed_with_tip(
+            format!(
+                "the records of {} do not show how its producers hash keys",
+                source.1.name
+            ),
+            "add --partitioner murmur2 for Java clients, crc32 for librdkafka, or fnv1a for Sarama",
+        ))
+    }
+
     pub async fn of(&self, client: &Arc<Client>, topic: &Topic) -> Recognized {
         let (name, count) = (&topic.name, topic.partitions.len() as i32);
         if self.partitioner.is_some() || count == 1 {
@@ -59,12 +97,4 @@ pub struct Recognized {
     pub partitioner: Option<Partitioner>,
     /// For the case that keys are hashed. A sentence without its capital and its full stop.
     pub warning: Option<String>,
-}
-
-impl Recognized {
-    /// Prints the warning.
-    pub fn announced(self) -> Option<Partitioner> {
-        self.warning.inspect(|it| note(format!("warning: {it}")));
-        self.partitioner
-    }
 }

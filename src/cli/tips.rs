@@ -213,6 +213,9 @@ fn right(code: ErrorCode, subject: &str, command: &str, user: &str) -> Option<St
         {
             ("alter-configs", "--cluster".into())
         }
+        ErrorCode::ClusterAuthorizationFailed if subject == "quotas" => {
+            ("describe-configs", "--cluster".into())
+        }
         ErrorCode::ClusterAuthorizationFailed if subject == STATE_SUBJECT => {
             ("describe", "--cluster".into())
         }
@@ -269,8 +272,8 @@ fn after<'a>(subject: &'a str, mark: &str) -> Option<&'a str> {
 
 fn on_topic(command: &str) -> &'static str {
     match command {
-        "produce" | "topic copy" => "write",
-        "consume" | "group reset-offsets" | "group delete-offsets" => "read",
+        "produce" => "write",
+        "consume" | "topic copy" | "group reset-offsets" | "group delete-offsets" => "read",
         "share redrive" | "share skip" | "audit" => "read",
         "topic create" => "create",
         // Only --replace needs the second.
@@ -285,7 +288,7 @@ fn on_topic(command: &str) -> &'static str {
 
 fn on_group(command: &str) -> &'static str {
     match command {
-        "consume" | "group reset-offsets" | "share redrive" | "share skip" => "read",
+        "consume" | "topic copy" | "group reset-offsets" | "share redrive" | "share skip" => "read",
         "group delete" | "group delete-offsets" => "delete",
         "config alter" => "alter-configs",
         "config describe" => "describe-configs",

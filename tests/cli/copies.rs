@@ -307,3 +307,82 @@ fn records_keep_their_meaning_in_a_cluster_with_other_schema_ids() {
     at.fails(1, &refused, &["schema"]);
     assert_eq!(there.json("topic list taken")[0]["records"], 0);
 }
+
+#[test]
+fn binary_data_that_looks_like_a_schema_id_is_never_changed() {
+    let (source, target) = (TestNode::start(&[]), TestNode::start(&[]));
+    let (at, there) = (Terminal::at(&source), Terminal::at(&target));
+    at.ok_with("\"int\"", "schema register other-value -");
+    there.ok_with("\"string\"", "schema register taken-value -");
+    at.ok("topic create cents");
+    // The key is the Long 25224514, and the value has the schema of the other topic.
+    at.ok_with(
+        r#"{"key_base64":"AAAAAAGA5UI=","value_base64":"AAAAAAEC"}"#,
+        "produce cents --input json",
+    );
+    there.file(
+        "profile.toml",
+        format!("bootstrap-server = '{}'", target.address()),
+    );
+    let copy = format!(
+        "topic copy cents --to-profile {}",
+        there.dir().join("profile.toml").display()
+    );
+    at.fails(1, &copy, &["subject other-value", "--with-schemas"]);
+    at.ok(&format!("{copy} --with-schemas value"));
+    let copied = there.json("consume cents --from-beginning -e");
+    assert_eq!(copied["key_base64"], "AAAAAAGA5UI=");
+    assert_eq!(
+        there.ok("consume cents --from-beginning -e --decode=value"),
+        "1\n"
+    );
+}
+
+#[test]
+fn copy_of_a_grown_topic_ends_with_the_newest_record_of_each_key() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create grown -p 3");
+    // Several fetches for each partition.
+    let old = String::from_iter((0..12_000).map(|n| format!("key{}:{n:0>1000}\n", n % 100)));
+    at.ok_with(&old, "produce grown -K : --timestamp '1h ago'");
+    at.ok("topic alter grown --partitions 6");
+    at.ok_with(&keyed(100), "produce grown -K :");
+    at.ok("topic copy grown wide --partitions 12 --partitioner murmur2");
+    let all = at.ok("consume wide --from-beginning -e --print key");
+    let last =
+        std::collections::BTreeMap::from_iter(all.lines().filter_map(|it| it.split_once('\t')));
+    assert_eq!((all.lines().count(), last.len()), (12_100, 100));
+    assert!(last.iter().all(|(key, value)| key[3..] == **value));
+}
+
+#[test]
+fn copy_does_not_guess_the_partitioner() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create one -p 1");
+    at.ok_with(&keyed(20), "produce one -K :");
+    at.fails(1, "topic copy one wide --partitions 8", &["--partitioner"]);
+    at.ok("topic copy one wide --partitioner crc32");
+    at.ok_with(&keyed(20), "produce one -K :");
+    at.ok("topic copy one wide");
+    assert!(places(&at, "wide").values().all(|it| it.len() == 1));
+}
+
+#[test]
+fn copies_that_start_together_write_each_record_once() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create orders -p 2");
+    at.ok("topic copy orders backup");
+    for round in 1..=5 {
+        at.ok_with(&keyed(100), "produce orders -K :");
+        std::thread::scope(|scope| {
+            for _ in 0..2 {
+                scope.spawn(|| at.run("topic copy orders backup"));
+            }
+        });
+        at.ok("topic copy orders backup");
+        assert_eq!(copied(&at), round * 100);
+    }
+}

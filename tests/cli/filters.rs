@@ -115,3 +115,28 @@ fn list_of_topics_shows_the_last_write_and_the_readers() {
     assert_eq!(listed[1]["last_write"], 1_700_000_000_000_i64);
     assert_eq!(at.ok("topic list --idle 30d --names"), "old\n");
 }
+
+#[test]
+fn redrive_selects_hundreds_of_scattered_letters() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create jobs");
+    at.ok_with(
+        &String::from_iter((0..600).map(|n| format!("{}:{n}\n", n % 2))),
+        "produce jobs -K :",
+    );
+    at.ok("consume jobs --share-group workers --from-beginning -n 600 --reject");
+    crate::support::waiting::eventually("all dead letters", || {
+        let listed = at
+            .run("topic list -i __dead-letters-workers --output json")
+            .stdout;
+        listed.contains("\"records\": 600").then_some(())
+    });
+    let sent = |filter: &str| {
+        at.json(&format!("share redrive workers {filter} --execute"))["records"]["jobs"].as_i64()
+    };
+    assert_eq!(
+        [sent("--key 1"), sent("--key 1"), sent("")],
+        [Some(300), None, Some(300)]
+    );
+}

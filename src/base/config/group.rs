@@ -10,7 +10,7 @@ use super::key::Key;
 use super::settings::{Overrides, Settings};
 
 /// Begins the names of the dead-letter topics that nobody has chosen. Links do not mirror them.
-const DEAD_LETTERS_PREFIX: &str = "__dead-letters-";
+pub const DEAD_LETTERS_PREFIX: &str = "__dead-letters-";
 
 impl ConsumerGroupConfig {
     pub fn resolve(settings: &Settings, overrides: &Overrides) -> Self {

@@ -122,6 +122,22 @@ impl Connect {
         }
     }
 
+    /// The cluster of a profile, with its login.
+    pub fn of_profile(&self, name: &str) -> Result<Self> {
+        let mut login = profile::login(name)?;
+        if login.servers.is_empty() {
+            return Err(CliError::Usage(format!(
+                "profile {name} has no bootstrap-server"
+            )));
+        }
+        Ok(Self {
+            servers: std::mem::take(&mut login.servers),
+            timeout: self.timeout,
+            login,
+            is_own_node: false,
+        })
+    }
+
     /// Creates a client of the schema registry. It connects later.
     pub fn registry(&self, options: &RegistryOptions) -> Result<Registry> {
         options.open(&self.servers, &self.login, self.timeout)

@@ -11,6 +11,7 @@ use crate::error::{CliError, Result};
 use crate::files;
 use crate::output::note;
 use klamm_base::visible::escaped;
+use klamm_client::registry::Contract;
 use klamm_client::registry::Named;
 use klamm_client::registry::recognize;
 use klamm_client::registry::{
@@ -182,6 +183,7 @@ async fn read(
         format,
         text,
         references: Vec::new(),
+        contract: Contract::default(),
     };
     Ok(SchemaFile {
         name,

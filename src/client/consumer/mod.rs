@@ -82,6 +82,7 @@ struct Reading {
     /// requested first.
     served: u64,
     out_of_range: bool,
+    is_paused: bool,
 }
 
 impl From<Position> for Reading {
@@ -91,6 +92,7 @@ impl From<Position> for Reading {
             source: NO_LEADER,
             served: 0,
             out_of_range: false,
+            is_paused: false,
         }
     }
 }
@@ -187,6 +189,13 @@ impl Consumer {
         if let Some(reading) = self.partitions.get_mut(partition) {
             reading.position = offset.into();
             reading.out_of_range = false;
+        }
+    }
+
+    /// No new fetch includes a paused partition.
+    pub fn set_paused(&mut self, partition: &TopicPartition, is_paused: bool) {
+        if let Some(reading) = self.partitions.get_mut(partition) {
+            reading.is_paused = is_paused;
         }
     }
 
@@ -294,6 +303,7 @@ impl Consumer {
         let mut asked = BTreeMap::<BrokerId, Vec<(&TopicPartition, &Reading)>>::new();
         let readable = |reading: &Reading| {
             !reading.out_of_range
+                && !reading.is_paused
                 && reading.source != NO_LEADER
                 && !self.busy.contains(&reading.source)
         };

@@ -85,6 +85,19 @@ pub(super) fn consumer(client: &Arc<Client>, isolation: IsolationLevel) -> Consu
     .with_end(true)
 }
 
+/// For the source. Each of the `merged` partitions keeps up to two fetches in memory.
+pub(super) fn merging_consumer(client: &Arc<Client>, merged: usize) -> Consumer {
+    const ALL_BYTES: usize = 32 << 20;
+    let options = ConsumerOptions::default();
+    let share = (ALL_BYTES / merged.max(1)) as i32;
+    let options = ConsumerOptions {
+        isolation: IsolationLevel::ReadCommitted,
+        partition_max_bytes: options.partition_max_bytes.min(share),
+        ..options
+    };
+    Consumer::new(client.clone(), options).with_end(true)
+}
+
 pub(super) async fn next(consumer: &mut Consumer) -> Result<Fetched, CopyError> {
     match consumer.poll().await? {
         Polled::Records(fetched) => Ok(fetched),

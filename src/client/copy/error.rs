@@ -3,7 +3,7 @@
 use crate::registry::RegistryError;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_network::connection::ClientError;
-use klamm_schema::framing::SchemaId;
+use klamm_schema::framing::{Part, SchemaId};
 
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError {
@@ -26,4 +26,12 @@ pub enum CopyError {
         "records seem to have schema {0}, and the source has no registry. In the target, that id may mean another schema"
     )]
     UnknownSchema(SchemaId),
+    #[error(
+        "a record's {part} either has schema {id} of subject {subject}, or is binary data that looks like it"
+    )]
+    ForeignSchema {
+        part: Part,
+        id: SchemaId,
+        subject: String,
+    },
 }

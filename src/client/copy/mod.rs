@@ -5,11 +5,12 @@
 mod catch_up;
 mod conversion;
 mod error;
+mod order;
 mod resume;
 mod schema_ids;
 pub mod takeover;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::FutureExt;
@@ -17,6 +18,7 @@ use futures_util::future::LocalBoxFuture;
 
 pub use self::conversion::Conversion;
 pub use self::error::CopyError;
+use self::order::{Next, Order};
 pub use self::resume::Checkpoint;
 use self::resume::Copied;
 pub use self::schema_ids::SchemaIds;
@@ -42,6 +44,7 @@ pub struct Run {
     conversion: Conversion,
     producer: Producer,
     deliveries: Deliveries,
+    order: Order,
     copied: Copied,
     /// The next record of each source partition, and the end of what this run knows of each target partition.
     reached: Checkpoint,
@@ -106,7 +109,12 @@ impl Run {
                 .bounds
                 .iter()
                 .filter(|(it, log)| position(it, log) < log.latest);
-            let mut consumer = conversion::consumer(&source.client, IsolationLevel::ReadCommitted);
+            let merged = open
+                .clone()
+                .map(|(it, _)| it.partition)
+                .filter(|_| source.bounds.len() != target.bounds.len());
+            let merged = BTreeSet::from_iter(merged);
+            let mut consumer = conversion::merging_consumer(&source.client, merged.len());
             consumer.assign(open.map(|(it, log)| (it.clone(), position(it, log))));
             let ends = |side: &Side| {
                 side.bounds
@@ -128,6 +136,7 @@ impl Run {
                 conversion,
                 producer,
                 deliveries,
+                order: Order::new(merged),
                 copied,
                 reached,
                 ends,
@@ -164,14 +173,25 @@ impl Run {
                 .conversion
                 .apply(&fetched.partition, fetched.records, end)
                 .await?;
-            let position = self
-                .reached
-                .sources
-                .get_mut(&number)
-                .expect("it was assigned");
-            for (target, record) in records {
-                let next = record.offset + 1;
-                if !self.copied.take(number, target, &record) {
+            let position = fetched.position.min(end);
+            // One fetch waits while the next one is under way.
+            self.consumer
+                .set_paused(&fetched.partition, self.order.has_records_of(number));
+            self.order.add(number, records, position, position == end);
+            if !self.order.has_records_of(number) {
+                self.reached.sources.insert(number, position);
+            }
+            if position == end {
+                self.consumer.remove(&fetched.partition);
+            }
+            while let Some(Next {
+                source,
+                target,
+                record,
+                after,
+            }) = self.order.pop()
+            {
+                if !self.copied.take(source, target, &record) {
                     let record = NewRecord {
                         timestamp: record.timestamp,
                         key: record.key,
@@ -183,11 +203,13 @@ impl Run {
                     }
                     self.under_way += 1;
                 }
-                *position = next;
-            }
-            *position = fetched.position.min(end);
-            if *position == end {
-                self.consumer.remove(&fetched.partition);
+                self.reached.sources.insert(source, after);
+                if !self.order.has_records_of(source) {
+                    self.consumer.set_paused(
+                        &TopicPartition::new(fetched.partition.topic.clone(), source),
+                        false,
+                    );
+                }
             }
             Ok(true)
         })

@@ -1,7 +1,7 @@
 //! Registers the schemas of copied records in the registry of the target, and gives the records the ids that they have there.
 //!
-//! Invariant: bytes change only if their id is in the subject of their topic, or if its schema decodes them. Other binary
-//! data can look like an id, too.
+//! Other binary data can look like an id, and can even decode by chance. Invariant: bytes change only if their id is in the
+//! subject of their topic, or if the user has said that this part of the records has schemas.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,6 +28,8 @@ pub struct SchemaIds {
     ids: HashMap<(Part, SchemaId), Meaning>,
     /// The id and the version that a version of the source has in the target.
     versions: HashMap<(String, i32), (i32, i32)>,
+    /// The parts that have schemas, if the user has named them. The others are binary data.
+    pub parts: Option<Vec<Part>>,
     say: fn(String),
 }
 
@@ -51,6 +53,7 @@ impl SchemaIds {
             is_missing: [false; 2],
             ids: HashMap::new(),
             versions: HashMap::new(),
+            parts: None,
             say,
         }
     }
@@ -60,7 +63,8 @@ impl SchemaIds {
         record: &mut Record,
         part: Part,
     ) -> Result<(), CopyError> {
-        let Some(found) = framed(record, part) else {
+        let is_binary = self.parts.as_ref().is_some_and(|it| !it.contains(&part));
+        let Some(found) = framed(record, part).filter(|_| !is_binary) else {
             return Ok(());
         };
         let (id, key) = (found.id, (part, found.id));
@@ -78,6 +82,13 @@ impl SchemaIds {
                 *new
             }
             Meaning::Possible(schema, subject, definition) if decodes(schema, &found) => {
+                if self.parts.is_none() && matches!(id, SchemaId::Number(_)) {
+                    return Err(CopyError::ForeignSchema {
+                        part,
+                        id,
+                        subject: subject.clone(),
+                    });
+                }
                 let (schema, subject, definition) =
                     (schema.clone(), subject.clone(), definition.clone());
                 let registered = Box::pin(self.register(&subject, definition, None, 0)).await;

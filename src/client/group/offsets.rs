@@ -70,7 +70,7 @@ enum Purpose<'a> {
     /// The progress of a command. It does not expire.
     Progress,
     /// The same, unless somebody else has committed meanwhile.
-    ExclusiveProgress(&'a Bytes),
+    ExclusiveProgress(&'a BTreeMap<TopicPartition, (Offset, String)>),
     Reset,
 }
 
@@ -159,22 +159,19 @@ impl Client {
         self.store_progress(group, offsets, Purpose::Progress).await
     }
 
-    /// Like [`Self::commit_progress`], but fails with INVALID_UPDATE_VERSION unless the partition still has the
+    /// Like [`Self::commit_progress`], but fails with INVALID_UPDATE_VERSION unless each partition still has the
     /// `expected` offset and metadata. Only klamm checks that.
     pub async fn replace_progress(
         &self,
         group: &str,
-        partition: &TopicPartition,
-        expected: Option<&(Offset, String)>,
-        progress: (Offset, String),
+        expected: &BTreeMap<TopicPartition, (Offset, String)>,
+        offsets: &BTreeMap<TopicPartition, (Offset, String)>,
     ) -> Result<(), ClientError> {
-        let expected = expectation(expected.map(|(offset, metadata)| (*offset, &**metadata)));
         let purpose = match self.retrying(|| self.any()).await?.versions().is_klamm() {
-            true => Purpose::ExclusiveProgress(&expected),
+            true => Purpose::ExclusiveProgress(expected),
             false => Purpose::Progress,
         };
-        let offsets = [(partition.clone(), progress)].into();
-        self.store_progress(group, &offsets, purpose).await
+        self.store_progress(group, offsets, purpose).await
     }
 
     async fn store_progress(
@@ -216,7 +213,10 @@ impl Client {
                 .with_committed_leader_epoch(position.epoch)
                 .with_committed_metadata(Some(StrBytes::from_string((*metadata).to_owned())));
             if let Purpose::ExclusiveProgress(expected) = purpose {
-                row = row.with_unknown_tagged_field(EXPECTED_TAG, expected.clone());
+                let expected = expected
+                    .get(*partition)
+                    .map(|(offset, metadata)| (*offset, &**metadata));
+                row = row.with_unknown_tagged_field(EXPECTED_TAG, expectation(expected));
             }
             topics.entry(&partition.topic).or_default().push(row);
         }

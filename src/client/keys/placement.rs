@@ -74,6 +74,16 @@ impl Sample {
         grown.unwrap_or(if is_clear { best } else { all[0] })
     }
 
+    /// Whether several partitioners explain all keys, as with few keys or one partition.
+    pub fn is_ambiguous(&self, partitions: i32) -> bool {
+        let fits = |by: &usize| {
+            self.keys
+                .iter()
+                .all(|(partition, hashes)| hashes[*by] % partitions as u32 == *partition)
+        };
+        (0..Partitioner::ALL.len()).filter(fits).count() > 1
+    }
+
     /// A sentence without its capital and its full stop. `None` if the topic has no keys.
     pub fn warning_of_growth(&self, topic: &str, before: i32, after: i32) -> Option<String> {
         let by = self.placement(before).partitioner as usize;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::origins::{self, Job, Origins, Skip};
-use super::progress::{Attempt, Progress, RANGES_MAX};
+use super::progress::{Attempt, Progress};
 use super::sending::{Sender, concerns_record, is_refusal};
 use crate::Client;
 use crate::records::lookup::read;
@@ -129,11 +129,15 @@ impl DeadLetters {
         let progress = source.progress.stored();
         let is_stored = source.has_committed && source.committed.as_ref() == Some(&progress);
         if self.options.execute && !is_stored {
-            let (group, expected) = (self.options.progress_group(), source.committed.as_ref());
-            (self
-                .client
-                .replace_progress(&group, &source.partition, expected, progress.clone()))
-            .await?;
+            let row = |value: &(Offset, String)| (source.partition.clone(), value.clone());
+            let expected = source.committed.iter().map(row).collect();
+            self.client
+                .replace_progress(
+                    &self.options.progress_group(),
+                    &expected,
+                    &[row(&progress)].into(),
+                )
+                .await?;
             (source.committed, source.has_committed) = (Some(progress), true);
         }
         Ok(())
@@ -350,12 +354,10 @@ impl DeadLetters {
             Skip::ForNow(why) => (why, self.options.forget_skipped),
             Skip::ForGood(why) => (why.to_owned(), true),
             Skip::NotSelected => return false,
-            Skip::Postponed => {
-                let why = format!(
-                    "the progress has the limit of {RANGES_MAX} ranges of skipped or unselected letters; a run without a filter sends them"
-                );
-                (why, false)
-            }
+            Skip::Postponed => (
+                "the progress has no room for further gaps between the letters that were sent; a run without a filter sends them all".into(),
+                false,
+            ),
         };
         warn(offset, &why);
         self.summary.skipped += 1;

@@ -5,6 +5,7 @@
 mod letters;
 mod origins;
 pub mod progress;
+mod runs;
 mod sending;
 pub mod waiting;
 

@@ -4,16 +4,24 @@
 //! the topic, and the earlier ranges with skipped letters: `ID 5-6 17-20`. While letters are being
 //! sent, `sending:START:END:PRODUCER-ID:EPOCH` follows. The last word, `dropped:FROM:3:4:9:12`, has the ranges
 //! from the offset FROM on whose letters were given up.
+//!
+//! More ranges than [`PLAIN_RANGES`] are written as one that covers them all. `runs:PACKED` then has the lengths of its open
+//! and finished parts in turn. A reader that does not know this word sends some letters again, and loses none.
 
 use std::ops::Range;
 
 use serde::Serialize;
 
+use super::runs;
 use crate::bounds::Bounds;
 use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TopicId};
 
 /// So many ranges fit into the default of `offset.metadata.max.bytes`.
-pub const RANGES_MAX: usize = 150;
+const PLAIN_RANGES: usize = 150;
+/// So many packed bits fit into it as well.
+const PACKED_BITS: usize = 3800 * 6;
+/// The most bits that splitting a range adds.
+const SPLIT_BITS: usize = 256;
 
 /// The open letters at these offsets may have been sent, with one batch for each partition.
 #[derive(Clone, Debug, PartialEq)]
@@ -81,6 +89,8 @@ pub struct Progress {
     topic_id: TopicId,
     /// Sorted, and none is empty. The last one has no end.
     open: Vec<Range<Offset>>,
+    /// The size of `open` if it is packed.
+    bits: usize,
     /// Set while its result is unknown.
     pub attempt: Option<Attempt>,
     dropped: Dropped,
@@ -96,16 +106,27 @@ impl Progress {
         let (offset, metadata) = stored.filter(is_of_this_topic).unwrap_or((0, ""));
         // New letters take the offsets that a truncated log has lost.
         let offset = offset.min(bounds.latest);
-        let mut open: Vec<Range<Offset>> = Vec::new();
-        for (start, end) in metadata
+        let ranges = metadata.split(' ').skip(1).filter_map(|word| {
+            let (start, end) = word.split_once('-')?;
+            Some(start.parse::<Offset>().ok()?..end.parse().ok()?)
+        });
+        let mut ranges = Vec::from_iter(ranges);
+        let packed = metadata
             .split(' ')
-            .skip(1)
-            .filter_map(|it| it.split_once('-'))
-        {
-            if let (Ok(start), Ok(end)) = (start.parse::<Offset>(), end.parse::<Offset>()) {
-                let range = start.max(open.last().map_or(0, |it| it.end))..end.min(offset);
-                open.extend(Some(range).filter(|it| !it.is_empty()));
-            }
+            .find_map(|it| runs::unpack(it.strip_prefix("runs:")?));
+        if let (Some(lengths), [covering]) = (packed, &ranges[..]) {
+            let mut end = covering.start;
+            let parts = lengths.into_iter().map(|length| {
+                let start = end;
+                end = end.saturating_add(length);
+                start..end
+            });
+            ranges = Vec::from_iter(parts).into_iter().step_by(2).collect();
+        }
+        let mut open: Vec<Range<Offset>> = Vec::new();
+        for Range { start, end } in ranges {
+            let range = start.max(open.last().map_or(0, |it| it.end))..end.min(offset);
+            open.extend(Some(range).filter(|it| !it.is_empty()));
         }
         open.push(offset..Offset::MAX);
         let attempt = metadata.split(' ').find_map(Attempt::parse);
@@ -118,25 +139,41 @@ impl Progress {
         let mut progress = Self {
             topic_id,
             open,
+            bits: 0,
             dropped,
             attempt: attempt.filter(|it| it.offsets.end <= bounds.latest),
         };
         progress.finish(0..bounds.earliest);
+        progress.tidy();
         progress
     }
 
     /// The offset and the metadata to commit.
     pub fn stored(&self) -> (Offset, String) {
         let (last, earlier) = self.open.split_last().expect("the last range has no end");
-        let ranges = earlier.iter().map(|it| format!(" {}-{}", it.start, it.end));
-        let mut metadata = self.topic_id.to_string() + &ranges.collect::<String>();
+        let mut metadata = self.topic_id.to_string();
+        match earlier {
+            [first, .., final_one] if self.open.len() > PLAIN_RANGES => {
+                metadata += &format!(
+                    " {}-{} runs:{}",
+                    first.start,
+                    final_one.end,
+                    runs::pack(self.lengths())
+                );
+            }
+            _ => metadata.extend(earlier.iter().map(|it| format!(" {}-{}", it.start, it.end))),
+        }
         if let Some(Attempt { offsets, producer }) = &self.attempt {
             let (Range { start, end }, (id, epoch)) = (offsets, producer);
             metadata += &format!(" sending:{start}:{end}:{id}:{epoch}");
         }
         (
             last.start,
-            format!("{metadata} {}", self.dropped.word(self.room())),
+            format!(
+                "{metadata} {}",
+                self.dropped
+                    .word(PLAIN_RANGES.saturating_sub(self.open.len()))
+            ),
         )
     }
 
@@ -157,7 +194,27 @@ impl Progress {
 
     /// How many further ranges can be stored. Each call of `finish` adds at most one.
     pub fn room(&self) -> usize {
-        RANGES_MAX.saturating_sub(self.open.len())
+        let packed = PACKED_BITS.saturating_sub(self.bits) / SPLIT_BITS;
+        PLAIN_RANGES.saturating_sub(self.open.len()).max(packed)
+    }
+
+    /// Of the open and the finished ranges in turn, up to the last open one.
+    fn lengths(&self) -> impl Iterator<Item = i64> {
+        self.open
+            .array_windows()
+            .flat_map(|[one, next]| [one.end - one.start, next.start - one.end])
+    }
+
+    /// Joins ranges that touch, so that all lengths are positive.
+    fn tidy(&mut self) {
+        self.open.dedup_by(|next, one| {
+            let touches = one.end == next.start;
+            if touches {
+                one.end = next.end;
+            }
+            touches
+        });
+        self.bits = self.lengths().map(runs::bits).sum();
     }
 
     /// Whether the result of finishing these offsets can be stored.
@@ -184,6 +241,7 @@ impl Progress {
             ]
         });
         self.open = rests.filter(|it| !it.is_empty()).collect();
+        self.tidy();
     }
 }
 
@@ -262,6 +320,25 @@ mod tests {
             assert_eq!(loaded.open, progress.open);
             assert_eq!(loaded.attempt, progress.attempt.clone().filter(|_| is_kept));
         }
+    }
+
+    #[test]
+    fn thousands_of_scattered_letters_fit() {
+        let bounds = Bounds {
+            earliest: 0,
+            latest: 9000,
+        };
+        let mut progress = Progress::load(None, ID, bounds);
+        for offset in (0..9000).step_by(3) {
+            assert!(progress.can_finish(&(offset..offset + 1)));
+            progress.finish(offset..offset + 1);
+        }
+        let (offset, metadata) = progress.stored();
+        assert!(metadata.starts_with(&format!("{ID} 1-8997 runs:")));
+        assert_eq!(
+            Progress::load(Some((offset, &metadata)), ID, bounds).open,
+            progress.open
+        );
     }
 
     #[test]

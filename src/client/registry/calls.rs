@@ -243,6 +243,15 @@ impl Registry {
         Ok(config.and_then(|it| it.level))
     }
 
+    /// All that is set for a subject, or for the registry.
+    pub async fn config(
+        &self,
+        subject: Option<&str>,
+    ) -> Result<serde_json::Map<String, serde_json::Value>> {
+        let target = format!("{}?defaultToGlobal=false", config_path(subject));
+        Ok(optional(self.get(&target).await)?.unwrap_or_default())
+    }
+
     pub async fn set_level(&self, subject: Option<&str>, level: &str) -> Result<()> {
         let body = json!({ "compatibility": level }).to_string();
         let target = config_path(subject);

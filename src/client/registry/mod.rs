@@ -19,6 +19,6 @@ pub use klamm_schema::framing::Part;
 pub use login::Authorization;
 pub use server::{Server, Url};
 pub use stored::{
-    Definition, Named, Pending, Reference, Registered, Stored, Verdict, Version, in_context,
-    in_context_of,
+    Contract, Definition, Named, Pending, Reference, Registered, Stored, Verdict, Version,
+    in_context, in_context_of,
 };

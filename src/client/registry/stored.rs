@@ -22,6 +22,17 @@ pub struct Definition {
     pub text: String,
     #[serde(default)]
     pub references: Vec<Reference>,
+    #[serde(flatten)]
+    pub contract: Contract,
+}
+
+/// The parts of a data contract besides the schema. Rules can encrypt fields, so records depend on them.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub struct Contract {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub metadata: Option<serde_json::Value>,
+    #[serde(rename = "ruleSet", default, skip_serializing_if = "Option::is_none")]
+    pub rules: Option<serde_json::Value>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::ListConfigResourcesRequest;
+use serde_json::{Map, Value};
 
 use super::planning::{PlanError, is_managed_by_cluster};
 use super::schemas::all;
@@ -11,15 +12,18 @@ use super::text::{self, key, quoted};
 use crate::cluster::Topics;
 use crate::configs::ConfigResource;
 use crate::problem::outcome;
-use crate::registry::{Registry, RegistryError, Stored};
+use crate::registry::{Registry, RegistryError, Stored, Version};
 use crate::{Client, acls, quotas};
 use klamm_base::ErrorCode;
 use klamm_base::config::def::{GROUP, TOPIC};
+use klamm_base::config::group::DEAD_LETTERS_PREFIX;
 use klamm_base::metadata::ResourceType;
 use klamm_base::own_topics::is_own;
 use klamm_base::visible::escaped;
+use klamm_base::words::list;
 use klamm_network::connection::ClientError;
 
+const LEVEL: &str = "compatibilityLevel";
 const DEFAULT_LEVEL: &str = "BACKWARD";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +88,9 @@ impl Exported {
         }
         let registry_topic = client.registry_topic().await?;
         let topics = metadata.topics.values().filter(|it| {
-            !it.internal && !it.name.starts_with("__") && !is_own(&it.name, &registry_topic)
+            !it.internal
+                && !it.name.starts_with(DEAD_LETTERS_PREFIX)
+                && !is_own(&it.name, &registry_topic)
         });
         let topics = Vec::from_iter(topics);
         let resources = Vec::from_iter(
@@ -181,14 +187,16 @@ impl Exported {
     }
 
     async fn schemas(&mut self, registry: &Registry) -> Result<(), PlanError> {
-        let global = match registry.level(None, true).await {
+        let global = match registry.config(None).await {
             Err(error @ RegistryError::NoRegistry { .. }) => {
                 self.notes.push(format!(
                     "The file has no schemas, because {error}. --registry names a registry."
                 ));
                 return Ok(());
             }
-            level => level?.unwrap_or_else(|| DEFAULT_LEVEL.into()),
+            config => self
+                .level_in(config?, "the registry")
+                .unwrap_or_else(|| DEFAULT_LEVEL.into()),
         };
         let mut subjects = BTreeMap::<String, Vec<Stored>>::new();
         registry
@@ -196,19 +204,76 @@ impl Exported {
                 subjects.entry(it.subject.clone()).or_default().push(it)
             })
             .await?;
-        let levels = all(subjects.keys().map(|it| registry.level(Some(it), false))).await;
-        let levels: Vec<Option<String>> = levels.into_iter().collect::<Result<_, _>>()?;
+        subjects
+            .values_mut()
+            .for_each(|versions| versions.sort_by_key(|it| it.version));
+        let details = all(subjects.iter().map(async |(name, versions)| {
+            let config = registry.config(Some(name)).await?;
+            let level = config.get(LEVEL).and_then(Value::as_str).unwrap_or(&global);
+            let breaking = breaking_versions(registry, versions, level).await;
+            Ok::<_, RegistryError>((config, breaking))
+        }))
+        .await;
+        let details: Vec<_> = details.into_iter().collect::<Result<_, _>>()?;
         if global != DEFAULT_LEVEL {
             self.text += &format!("\n[registry]\ncompatibility = {}\n", quoted(&global));
         }
-        for ((name, mut versions), own) in subjects.into_iter().zip(levels) {
-            versions.sort_by_key(|it| it.version);
-            // With a level, `apply` registers the history of a new subject without checks.
-            let level = own.as_deref().or((versions.len() > 1).then_some(&*global));
-            self.text += &text::subject(&name, level, &versions);
+        for ((name, versions), (config, breaking)) in subjects.iter().zip(details) {
+            let own = self.level_in(config, &format!("subject {name}"));
+            let level = own
+                .as_deref()
+                .or((!breaking.is_empty()).then_some(&*global));
+            self.text += &text::subject(name, level, versions, &breaking);
         }
         Ok(())
     }
+
+    /// Files have no place for the other configs of a registry.
+    fn level_in(&mut self, mut config: Map<String, Value>, owner: &str) -> Option<String> {
+        let level = config.remove(LEVEL);
+        config.retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)));
+        if !config.is_empty() {
+            self.gaps.push(format!(
+                "the configs {} of {owner} are missing; 'klamm schema copy' copies them",
+                list(config.keys())
+            ));
+        }
+        Some(level?.as_str()?.to_owned())
+    }
+}
+
+/// The versions that a registry would reject at this level. They were registered under another one.
+async fn breaking_versions(registry: &Registry, versions: &[Stored], level: &str) -> Vec<i32> {
+    let mut breaking = Vec::new();
+    for (at, stored) in versions
+        .iter()
+        .enumerate()
+        .skip(1)
+        .filter(|_| level != "NONE")
+    {
+        let earlier = &versions[if level.ends_with("TRANSITIVE") {
+            0
+        } else {
+            at - 1
+        }..at];
+        let verdicts = all(earlier.iter().map(|it| {
+            registry.check(
+                &stored.subject,
+                Some(Version::Number(it.version)),
+                &stored.definition,
+                &[],
+                false,
+            )
+        }))
+        .await;
+        if !verdicts
+            .iter()
+            .all(|it| it.as_ref().is_ok_and(|it| it.is_compatible))
+        {
+            breaking.push(stored.version);
+        }
+    }
+    breaking
 }
 
 /// Kafka does not say whether it hides topics. But it admits that a topic is unknown only to those who may describe it.

@@ -8,13 +8,22 @@ use super::access;
 use super::model::{Configs, Place, Setup, SubjectSpec, TopicSpec, VersionSpec};
 use super::reader::{Field, Fields, Reader};
 use crate::deletions::unit_warning;
-use crate::registry::{Named, Version, recognize};
+use crate::registry::{Contract, Named, Version, recognize};
 use klamm_base::config::def::{GROUP, Scope, TOPIC};
 use klamm_base::config::file::{flatten, text_of};
 use klamm_schema::{Format, protobuf_imports};
 
 const SECTIONS: [&str; 6] = ["topics", "groups", "acls", "quotas", "schemas", "registry"];
-const OF_VERSION: [&str; 5] = ["file", "text", "format", "references", "version"];
+const OF_VERSION: [&str; 8] = [
+    "file",
+    "text",
+    "format",
+    "references",
+    "version",
+    "metadata",
+    "rule-set",
+    "breaking",
+];
 const LEVELS: [&str; 7] = [
     "BACKWARD",
     "BACKWARD_TRANSITIVE",
@@ -71,13 +80,13 @@ impl Setup {
                 }
                 _ => {
                     for (name, entry) in reader.table(field, None) {
-                        if name.is_empty() || name.trim() != name {
-                            reader.fail(
-                                entry.at,
-                                format!(
-                                    "the name `{name}` is empty, or has a blank at its start or end"
-                                ),
-                            );
+                        if name.is_empty() {
+                            reader.fail(entry.at, "the name is empty");
+                        } else if name.trim() != name {
+                            self.warnings.push(format!(
+                                "{}: the name `{name}` begins or ends with a blank",
+                                reader.place(entry.at)
+                            ));
                         }
                         let earlier = match section {
                             "topics" => self.add_topic(reader, entry),
@@ -194,6 +203,9 @@ fn subject(reader: &mut Reader, entry: Field<'_, '_>, read_schema: &ReadSchema<'
     if OF_VERSION.iter().any(|key| fields.contains_key(key)) {
         versions.extend(version(reader, entry.at, &fields, read_schema));
     }
+    if versions.iter().any(|it| it.is_breaking) && !fields.contains_key("compatibility") {
+        reader.fail(entry.at, "a subject with a `breaking` version needs `compatibility`, which is set again after its registration");
+    }
     SubjectSpec {
         place: reader.place(entry.at),
         compatibility: fields
@@ -259,7 +271,11 @@ fn version(
         }
     }
     let label = fields.get("version").and_then(|it| reader.positive(*it));
+    let [metadata, rules] = ["metadata", "rule-set"]
+        .map(|key| reader.parsed(*fields.get(key)?, |it| serde_json::from_str(it)));
     Some(VersionSpec {
+        contract: Contract { metadata, rules },
+        is_breaking: fields.get("breaking").is_some_and(|it| reader.is_true(*it)),
         place: reader.place(field.at),
         label,
         format,

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::quotas::Limits;
-use crate::registry::Named;
+use crate::registry::{Contract, Named};
 use klamm_base::metadata::access::{Acl, QuotaEntity};
 use klamm_schema::Format;
 
@@ -58,6 +58,9 @@ pub(super) struct VersionSpec {
     pub format: Format,
     pub text: String,
     pub references: Vec<Named>,
+    pub contract: Contract,
+    /// It is registered although it is not compatible with the earlier versions.
+    pub is_breaking: bool,
 }
 
 impl Setup {

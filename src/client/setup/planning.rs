@@ -90,6 +90,7 @@ pub fn plan<'a>(
         if setup.has_schemas() {
             let outcome = schemas::reconcile(registry, setup, false).await?;
             plan.steps.extend(outcome.steps);
+            plan.warnings.extend(outcome.warnings);
             plan.mistakes.extend(outcome.failures);
         }
         plan.steps.sort_by_key(|it| it.change.phase());

@@ -7,8 +7,10 @@ use futures_util::{StreamExt, stream};
 use super::change::{Change, Step};
 use super::model::{Setup, SubjectSpec, VersionSpec};
 use crate::registry::{
-    Definition, Named, Pending, Reference, Registry, RegistryError, Version, in_context_of,
+    Definition, Named, Pending, Reference, Registered, Registry, RegistryError, Version,
+    in_context_of,
 };
+use klamm_schema::{Policy, Schema};
 
 const AT_ONCE: usize = 16;
 const UNCHECKED: &str = "NONE";
@@ -20,6 +22,7 @@ type Key<'a> = (&'a str, usize);
 pub(super) struct Outcome {
     pub steps: Vec<Step>,
     pub failures: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 struct Run<'a> {
@@ -30,16 +33,6 @@ struct Run<'a> {
     versions: BTreeMap<Key<'a>, (i32, Definition)>,
     /// The subjects for which the registry cannot check a schema yet, because their level is about to change.
     unchecked: BTreeSet<&'a str>,
-}
-
-/// How the compatibility level of a subject changes.
-#[derive(Default)]
-struct Levels<'a> {
-    step: Option<Step>,
-    /// To set before the versions are registered.
-    first: Option<&'a str>,
-    /// To set afterwards.
-    last: Option<&'a str>,
 }
 
 /// Without `executes`, it only finds the steps, and what would fail.
@@ -56,64 +49,46 @@ pub(super) async fn reconcile(
         unchecked: BTreeSet::new(),
     };
     let mut outcome = Outcome::default();
-    let mut global = registry
-        .level(None, true)
-        .await
-        .or_else(|error| match error {
-            // A user may have permissions only on its own subjects.
-            RegistryError::Refused { status: 403, .. } if setup.compatibility.is_none() => Ok(None),
-            error => Err(error),
-        })?;
-    if let Some((after, place)) = setup
-        .compatibility
-        .as_ref()
-        .filter(|(level, _)| Some(level) != global.as_ref())
-    {
-        let before = global.replace(after.clone()).unwrap_or_default();
-        outcome.steps.push(Step::new(
-            Change::Compatibility {
-                subject: None,
-                before,
-                after: after.clone(),
-            },
-            place,
-        ));
-        run.unchecked
-            .extend(setup.subjects.keys().map(String::as_str));
-        run.set_level(None, Some(after)).await?;
+    if let Some((after, place)) = &setup.compatibility {
+        let before = registry.level(None, true).await?.unwrap_or_default();
+        if before != *after {
+            outcome.steps.push(Step::new(
+                Change::Compatibility {
+                    subject: None,
+                    before,
+                    after: after.clone(),
+                },
+                place,
+            ));
+            run.unchecked
+                .extend(setup.subjects.keys().map(String::as_str));
+            run.set_level(None, after).await?;
+        }
     }
     let levels = all(setup
         .subjects
         .iter()
-        .map(|(name, subject)| run.prepare(name, subject, global.as_deref())))
+        .map(|(name, subject)| run.follow_level(name, subject)))
     .await;
-    let mut last_levels = Vec::new();
-    for ((name, subject), levels) in setup.subjects.iter().zip(levels) {
-        match levels {
-            Ok(levels) => {
-                run.unchecked.extend(levels.first.map(|_| name.as_str()));
-                last_levels.push((name, subject, levels.last));
-                outcome.steps.extend(levels.step);
+    for ((name, subject), step) in setup.subjects.iter().zip(levels) {
+        match step {
+            Ok(step) => {
+                run.unchecked.extend(step.as_ref().map(|_| name.as_str()));
+                outcome.steps.extend(step);
             }
             Err(error) => outcome
                 .failures
                 .push(format!("{}: subject {name}: {error}", subject.place)),
         }
     }
-    if outcome.failures.is_empty() {
-        run.add_versions(&mut outcome).await;
-    }
-    // Also after a failure, so that no subject stays without checks.
-    let results = all(last_levels
-        .iter()
-        .map(|(name, _, level)| run.set_level(Some(name), *level)))
-    .await;
-    for ((name, subject, _), result) in last_levels.iter().zip(results) {
-        outcome.failures.extend(
-            result
-                .err()
-                .map(|error| format!("{}: subject {name}: {error}", subject.place)),
-        );
+    run.add_versions(&mut outcome).await;
+    if outcome.failures.is_empty() && !executes {
+        let warnings = all(setup
+            .subjects
+            .iter()
+            .map(|(name, subject)| run.warning_of_later_version(name, subject)))
+        .await;
+        outcome.warnings.extend(warnings.into_iter().flatten());
     }
     Ok(outcome)
 }
@@ -123,49 +98,128 @@ pub(super) async fn all<T>(each: impl Iterator<Item = impl Future<Output = T>>) 
 }
 
 impl<'a> Run<'a> {
-    async fn set_level(
-        &self,
-        subject: Option<&str>,
-        level: Option<&str>,
-    ) -> Result<(), RegistryError> {
-        match level.filter(|_| self.executes) {
-            Some(level) => self.registry.set_level(subject, level).await,
-            None => Ok(()),
+    async fn set_level(&self, subject: Option<&str>, level: &str) -> Result<(), RegistryError> {
+        match self.executes {
+            true => self.registry.set_level(subject, level).await,
+            false => Ok(()),
         }
     }
 
-    /// The history of a new subject is registered without checks, because it may have been written under other levels.
-    async fn prepare(
+    async fn follow_level(
         &self,
         name: &str,
-        subject: &'a SubjectSpec,
-        global: Option<&str>,
-    ) -> Result<Levels<'a>, RegistryError> {
-        let Some(wanted) = subject.compatibility.as_deref() else {
-            return Ok(Levels::default());
+        subject: &SubjectSpec,
+    ) -> Result<Option<Step>, RegistryError> {
+        let Some(after) = subject.compatibility.clone() else {
+            return Ok(None);
         };
-        let own = self.registry.level(Some(name), false).await?;
-        let before = own.as_deref().or(global).unwrap_or("default");
-        let is_history = subject.versions.len() > 1
-            && self
+        let before = self
+            .registry
+            .level(Some(name), false)
+            .await?
+            .unwrap_or_else(|| "default".into());
+        if before == after {
+            return Ok(None);
+        }
+        self.set_level(Some(name), &after).await?;
+        Ok(Some(Step::new(
+            Change::Compatibility {
+                subject: Some(name.into()),
+                before,
+                after,
+            },
+            &subject.place,
+        )))
+    }
+
+    /// A file that was changed back declares a version that is not the latest one.
+    async fn warning_of_later_version(
+        &self,
+        name: &'a str,
+        subject: &SubjectSpec,
+    ) -> Option<String> {
+        let (declared, _) = self
+            .versions
+            .get(&(name, subject.versions.len().checked_sub(1)?))?;
+        if *declared == Pending::VERSION {
+            return None;
+        }
+        let latest = self
+            .registry
+            .version(name, Version::Latest)
+            .await
+            .ok()?
+            .version;
+        (latest > *declared).then(|| format!("{}: this is version {declared} of subject {name}, but its latest version is {latest}", subject.place))
+    }
+
+    /// Checks are off only during this call. If the run ends in between, the next one sets the level again.
+    async fn register(
+        &self,
+        key: Key<'a>,
+        definition: &Definition,
+    ) -> Result<Registered, RegistryError> {
+        let level = self.setup.subjects[key.0].compatibility.as_deref();
+        let Some(level) = level.filter(|_| self.spec(key).is_breaking) else {
+            return self.registry.register(key.0, definition, false).await;
+        };
+        self.set_level(Some(key.0), UNCHECKED).await?;
+        let registered = self.registry.register(key.0, definition, false).await;
+        self.set_level(Some(key.0), level).await?;
+        registered
+    }
+
+    /// Compares a schema with the declared versions before it, where the registry cannot do that yet.
+    async fn conflicts(
+        &self,
+        (subject, at): Key<'a>,
+        schema: &Schema,
+    ) -> Result<Vec<String>, RegistryError> {
+        let level = match (
+            &self.setup.subjects[subject].compatibility,
+            &self.setup.compatibility,
+        ) {
+            _ if at == 0 => None,
+            (Some(level), _) => Some(level.clone()),
+            (None, Some((global, _))) => self
                 .registry
-                .version(name, Version::Latest)
-                .await
-                .is_err_and(|it| it.is_not_found());
-        let change = Change::Compatibility {
-            subject: Some(name.into()),
-            before: before.into(),
-            after: wanted.into(),
+                .level(Some(subject), false)
+                .await?
+                .or(Some(global.clone())),
+            (None, None) => self.registry.level(Some(subject), true).await?,
         };
-        let step = (before != wanted).then(|| Step::new(change, &subject.place));
-        let (first, last) = match before {
-            _ if is_history => (Some(UNCHECKED), Some(wanted)),
-            _ if before == wanted => (None, None),
-            UNCHECKED => (None, Some(wanted)),
-            _ => (Some(wanted), None),
+        let Some(level) = level.filter(|it| it != UNCHECKED) else {
+            return Ok(Vec::new());
         };
-        self.set_level(Some(name), first).await?;
-        Ok(Levels { step, first, last })
+        let problems = |reader: &Schema, writer: &Schema, [of_reader, of_writer]: [&str; 2]| {
+            let conflicts = reader.conflicts(writer, Policy::Lenient).into_iter();
+            Vec::from_iter(conflicts.map(|it| {
+                it.problem
+                    .replace("{reader}", of_reader)
+                    .replace("{writer}", of_writer)
+            }))
+        };
+        let (mut all, first) = (
+            Vec::new(),
+            if level.ends_with("TRANSITIVE") {
+                0
+            } else {
+                at - 1
+            },
+        );
+        for earlier in (first..at).map(|it| (subject, it)) {
+            let earlier = self
+                .registry
+                .parse_with(subject, &self.versions[&earlier].1, &self.pending(earlier))
+                .await?;
+            if !level.starts_with("FORWARD") {
+                all.extend(problems(schema, &earlier, ["new", "old"]));
+            }
+            if !level.starts_with("BACKWARD") {
+                all.extend(problems(&earlier, schema, ["old", "new"]));
+            }
+        }
+        Ok(all)
     }
 
     /// Each round takes the versions whose predecessor and references are done.
@@ -224,6 +278,7 @@ impl<'a> Run<'a> {
             format: spec.format,
             text: spec.text.clone(),
             references: Vec::new(),
+            contract: spec.contract.clone(),
         };
         for named in &spec.references {
             let version = match self.declared(subject, named) {
@@ -272,8 +327,7 @@ impl<'a> Run<'a> {
         }
         if self.executes {
             let registered = self
-                .registry
-                .register(subject, &definition, false)
+                .register(key, &definition)
                 .await
                 .map_err(|error| error.to_string())?;
             let number = match registered.version {
@@ -288,25 +342,29 @@ impl<'a> Run<'a> {
             .1
             .checked_sub(1)
             .is_some_and(|before| self.versions[&(subject, before)].0 == Pending::VERSION);
-        self.registry
+        let schema = self
+            .registry
             .parse_with(subject, &definition, &pending)
             .await
             .map_err(|error| error.to_string())?;
-        if pending.is_empty() && !follows_planned && !self.unchecked.contains(subject) {
+        let conflicts = if spec.is_breaking {
+            Ok(Vec::new())
+        } else if pending.is_empty() && !follows_planned && !self.unchecked.contains(subject) {
             match self
                 .registry
                 .check(subject, None, &definition, &[], false)
                 .await
             {
-                Ok(verdict) if !verdict.is_compatible => {
-                    return Err(format!(
-                        "the registry would reject this schema: {}",
-                        verdict.messages.join("; ")
-                    ));
-                }
-                Err(error) if !error.is_not_found() => return Err(error.to_string()),
-                _ => {}
+                Ok(verdict) if !verdict.is_compatible => return Err(rejection(&verdict.messages)),
+                Err(error) if !error.is_not_found() => Err(error),
+                _ => Ok(Vec::new()),
             }
+        } else {
+            self.conflicts(key, &schema).await
+        };
+        let conflicts = conflicts.map_err(|error| error.to_string())?;
+        if !conflicts.is_empty() {
+            return Err(rejection(&conflicts));
         }
         Ok((Pending::VERSION, definition, true))
     }
@@ -350,4 +408,11 @@ impl<'a> Run<'a> {
         };
         found.into_iter().map(pending).collect()
     }
+}
+
+fn rejection(reasons: &[String]) -> String {
+    format!(
+        "the registry would reject this schema: {}",
+        reasons.join("; ")
+    )
 }

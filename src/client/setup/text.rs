@@ -140,7 +140,13 @@ pub(super) fn quota(entity: &QuotaEntity, limits: &Limits) -> String {
     text
 }
 
-pub(super) fn subject(name: &str, level: Option<&str>, versions: &[Stored]) -> String {
+/// `breaking` has the numbers of the versions that are not compatible with earlier ones.
+pub(super) fn subject(
+    name: &str,
+    level: Option<&str>,
+    versions: &[Stored],
+    breaking: &[i32],
+) -> String {
     let mut text = format!("\n[schemas.{}]\n", key(name));
     text.extend(level.map(|it| format!("compatibility = {}\n", quoted(it))));
     for Stored {
@@ -158,6 +164,16 @@ pub(super) fn subject(name: &str, level: Option<&str>, versions: &[Stored]) -> S
             text += &format!(
                 "references = {}\n",
                 array(definition.references.iter().map(ToString::to_string))
+            );
+        }
+        text.extend(breaking.contains(version).then_some("breaking = true\n"));
+        for (key, json) in [
+            ("metadata", &definition.contract.metadata),
+            ("rule-set", &definition.contract.rules),
+        ] {
+            text.extend(
+                json.as_ref()
+                    .map(|it| format!("{key} = {}\n", quoted(&it.to_string()))),
             );
         }
         let schema = &definition.text;

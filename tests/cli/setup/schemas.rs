@@ -1,5 +1,8 @@
 //! Schemas in files.
 
+use crate::http::client::Http;
+use serde_json::json;
+
 use super::MATCHES;
 use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
@@ -52,10 +55,45 @@ fn export_makes_an_empty_registry_equal() {
         "syntax = \"proto3\";\nmessage P { string s = 1 [json_name = \"a'''b\"]; }\n",
     );
     at.ok("schema register p p.proto");
+    for schema in ["\"int\"", "\"long\""] {
+        at.ok_with(schema, "schema register ' without a level' -");
+    }
+    let contract = json!({"schema": "\"int\"", "metadata": {"properties": {"owner": "billing"}}});
+    Http::to(node.address())
+        .post("/subjects/owned/versions", contract)
+        .ok();
 
     let exported = at.ok("export");
+    assert_eq!(
+        ["compatibility =", "breaking =", "billing"].map(|it| exported.matches(it).count()),
+        [1, 1, 1],
+        "{exported}"
+    );
     assert_eq!(at.ok_with(&exported, "apply -"), MATCHES);
     there.ok_with(&exported, "apply -");
     assert_eq!(there.ok("export"), exported);
     assert_eq!(there.ok_with(&exported, "apply -"), MATCHES);
+}
+
+#[test]
+fn history_of_a_new_subject_is_checked_before_any_change() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    let first = "[[schemas.s.versions]]\ntext = '\"int\"'\n";
+    at.file(
+        "a.toml",
+        format!("{first}[[schemas.s.versions]]\ntext = '\"string\"'"),
+    );
+    at.fails(
+        1,
+        "apply a.toml",
+        &["a.toml:4: ", "would reject", "nothing was changed"],
+    );
+    at.file(
+        "a.toml",
+        format!("{first}[[schemas.s.versions]]\ntext = '\"long\"'"),
+    );
+    at.ok("apply a.toml");
+    at.file("a.toml", first);
+    at.fails(0, "apply a.toml", &["its latest version is 2"]);
 }

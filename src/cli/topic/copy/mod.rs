@@ -11,7 +11,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 
-use self::progress::Progress;
+use self::progress::{Progress, Stored};
 use crate::connect::{Connect, RegistryOptions, TargetRegistry, existing_topic};
 use crate::consume::transactions::warn_of_open;
 use crate::error::{CliError, Result};
@@ -20,6 +20,7 @@ use crate::output::{Format, note};
 use crate::partitioner::PartitionerOption;
 use crate::produce::CodecName;
 use crate::runtime;
+use crate::schema::lookup::PartName;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
 use klamm_client::bounds::{bounds, offsets_at};
@@ -39,7 +40,7 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 #[command(
     after_help = "Copies the records that exist now, with their keys, values, headers and timestamps. Records of aborted transactions are left out. A TARGET that does not exist is created with the partitions and the configuration of SOURCE.
 
-If both topics have the same number of partitions, records keep theirs. Otherwise the key chooses the partition, and records without a key are spread over all.
+If both topics have the same number of partitions, records keep theirs. Otherwise the key chooses the partition, and records without a key are spread over all. The partitions of SOURCE are then merged by timestamp.
 
 For another cluster, the command registers the schemas of the records there, and gives the copies the ids of that registry. A key with a new id goes to the partition of its new hash.
 
@@ -57,11 +58,19 @@ pub struct Copy {
     #[arg(value_name = "SOURCE")]
     source: String,
     /// Topic to copy to [default: with --to, the same name]
-    #[arg(value_name = "TARGET", required_unless_present = "to")]
+    #[arg(value_name = "TARGET", required_unless_present = "elsewhere")]
     target: Option<String>,
-    /// Broker of the target cluster, if it is another one
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    /// Broker of the target cluster, if it is another one. It gets the same login and TLS settings
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        value_delimiter = ',',
+        group = "elsewhere"
+    )]
     to: Vec<Address>,
+    /// Instead of --to: a profile with the address, the login and TLS of the target cluster
+    #[arg(long, value_name = "NAME", group = "elsewhere")]
+    to_profile: Option<String>,
     /// Number of partitions of TARGET [default: that of SOURCE, if TARGET is created]
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
@@ -71,8 +80,18 @@ pub struct Copy {
     #[arg(long)]
     append: bool,
     /// Copy schema ids as they are, for clusters whose registries have the same ids
-    #[arg(long, requires = "to")]
+    #[arg(long, requires = "elsewhere")]
     keep_schema_ids: bool,
+    /// The parts of the records that have schemas, if their subjects are not named after SOURCE
+    #[arg(
+        long,
+        value_enum,
+        value_name = "PARTS",
+        value_delimiter = ',',
+        requires = "elsewhere",
+        conflicts_with = "keep_schema_ids"
+    )]
+    with_schemas: Vec<PartName>,
     /// Compression of the batches
     #[arg(long, short = 'z', value_enum, value_name = "CODEC", default_value_t = CodecName::None)]
     compression: CodecName,
@@ -119,7 +138,10 @@ impl Copy {
         let selection = self.filter.selection(connect, &self.registry, None)?;
         let (here, other) = (
             connect.client(),
-            (!self.to.is_empty()).then(|| connect.at(self.to.clone())),
+            match &self.to_profile {
+                Some(name) => Some(connect.of_profile(name)?),
+                None => (!self.to.is_empty()).then(|| connect.at(self.to.clone())),
+            },
         );
         let there = other.as_ref().map_or_else(|| here.clone(), Connect::client);
         let source = existing_topic(&here, &self.source).await?;
@@ -138,25 +160,31 @@ impl Copy {
                 connect.registry(&self.registry)?,
                 self.target_registry.open(&other)?,
             );
-            conversion.schema_ids = Some(SchemaIds::new(
+            let mut ids = SchemaIds::new(
                 registries.0,
                 registries.1,
                 [source.name.clone(), name.clone()],
                 note,
-            ));
+            );
+            ids.parts = (!self.with_schemas.is_empty())
+                .then(|| self.with_schemas.iter().map(|it| it.part()).collect());
+            conversion.schema_ids = Some(ids);
         }
         if conversion.source_partitions != conversion.target_partitions {
-            let of_target = self.partitioner.of(&there, &target).await.announced();
-            conversion.partitioner = match of_target {
-                None => self.partitioner.of(&here, &source).await.announced(),
-                found => found,
-            };
+            conversion.partitioner = self
+                .partitioner
+                .for_copy((&here, &source), (&there, &target))
+                .await?;
         } else if conversion.schema_ids.is_some() {
             conversion.partitioner = self.partitioner.of(&here, &source).await.partitioner;
         }
 
         let progress = Progress::new(&source, &target, other_cluster, &self.filter.criteria())?;
-        let (mut checkpoint, earlier) = progress.stored(&here).await?;
+        let Stored {
+            mut checkpoint,
+            producer: earlier,
+            rows,
+        } = progress.stored(&here).await?;
         let takeover = take_over(&there, name, &partitions(&target), earlier).await?;
         if earlier.is_some() && !takeover.is_inherited {
             note(format!(
@@ -187,8 +215,10 @@ impl Copy {
         );
         let run = Run::open(ours, theirs, &mut checkpoint, conversion, producer).await?;
         // The first checkpoint and the producer are committed before the first record is copied.
+        // Runs with the same producer id exclude each other by their sequence numbers.
+        let expected = (!takeover.is_inherited).then_some(&rows);
         progress
-            .commit(&here, &checkpoint, takeover.identity.as_ref())
+            .begin(&here, &checkpoint, takeover.identity.as_ref(), expected)
             .await?;
         Ok(Job {
             run,
@@ -262,6 +292,9 @@ impl From<CopyError> for CliError {
             CopyError::Deleted(_) => "run the same command again to continue after them",
             CopyError::NotRegistered(..) => {
                 "--to-registry names the registry of the target. If both clusters use the same ids, add --keep-schema-ids"
+            }
+            CopyError::ForeignSchema { .. } => {
+                "name the parts that have schemas, as in --with-schemas value. If none has, add --keep-schema-ids"
             }
             CopyError::UnknownSchema(_) => {
                 "--registry names the registry of the source. If both clusters use the same ids, add --keep-schema-ids"

@@ -4,6 +4,9 @@
 //! while batches of that producer may be under way. The partitions of the target are dealt out to those of the source in
 //! turn. The offset in the partition of the same number is `OFFSET`, and each further one `,PARTITION:OFFSET`.
 
+use std::collections::BTreeMap;
+
+use klamm_base::ids::Offset;
 use klamm_base::ids::{ProducerEpoch, ProducerId, TopicPartition};
 use klamm_base::progress_groups::OF_COPY;
 use klamm_client::Client;
@@ -11,6 +14,7 @@ use klamm_client::copy::Checkpoint;
 use klamm_client::metadata::Topic;
 use klamm_client::producer::Identity;
 use klamm_client::search::Criteria;
+use klamm_protocol::conditional_commit::CHANGED_MEANWHILE;
 
 use crate::error::{CliError, Result};
 
@@ -26,6 +30,16 @@ pub struct Progress {
     /// Their topic ids. A topic that was deleted and created again is a different one.
     ids: String,
 }
+
+/// What earlier runs have committed.
+pub struct Stored {
+    pub checkpoint: Checkpoint,
+    /// The producer of a run that has not ended cleanly.
+    pub producer: Option<(ProducerId, ProducerEpoch)>,
+    pub rows: Rows,
+}
+
+type Rows = BTreeMap<TopicPartition, (Offset, String)>;
 
 impl Progress {
     /// `cluster` is the id of the target's cluster, if that is another one.
@@ -68,13 +82,13 @@ impl Progress {
         )
     }
 
-    /// How far earlier runs have copied, and the producer of a run that has not ended cleanly.
-    pub async fn stored(
-        &self,
-        here: &Client,
-    ) -> Result<(Checkpoint, Option<(ProducerId, ProducerEpoch)>)> {
-        let (mut checkpoint, mut producer) = (Checkpoint::default(), None);
+    pub async fn stored(&self, here: &Client) -> Result<Stored> {
+        let (mut checkpoint, mut producer, mut rows) = (Checkpoint::default(), None, Rows::new());
         for (partition, committed) in here.committed_offsets(&self.group).await? {
+            rows.insert(
+                partition.clone(),
+                (committed.offset, committed.metadata.clone()),
+            );
             if *partition.topic == self.source
                 && let Some((targets, rest)) = committed.metadata.split_once(' ')
                 && let Some(targets) = parse_targets(partition.partition, targets)
@@ -108,7 +122,33 @@ impl Progress {
                 },
             ));
         }
-        Ok((checkpoint, producer))
+        Ok(Stored {
+            checkpoint,
+            producer,
+            rows,
+        })
+    }
+
+    /// The first commit of a run. It fails if the group no longer has the `expected` offsets.
+    pub async fn begin(
+        &self,
+        here: &Client,
+        checkpoint: &Checkpoint,
+        producer: Option<&Identity>,
+        expected: Option<&Rows>,
+    ) -> Result {
+        let Some(expected) = expected else {
+            return self.commit(here, checkpoint, producer).await;
+        };
+        match here
+            .replace_progress(&self.group, expected, &self.rows(checkpoint, producer))
+            .await
+        {
+            Err(error) if error.code() == Some(CHANGED_MEANWHILE) => Err(CliError::failed(
+                "another run of this copy has just begun, so this one has stopped",
+            )),
+            other => Ok(other?),
+        }
     }
 
     /// `producer` is the one whose batches may follow the checkpoint.
@@ -118,6 +158,12 @@ impl Progress {
         checkpoint: &Checkpoint,
         producer: Option<&Identity>,
     ) -> Result {
+        Ok(here
+            .commit_progress(&self.group, &self.rows(checkpoint, producer))
+            .await?)
+    }
+
+    fn rows(&self, checkpoint: &Checkpoint, producer: Option<&Identity>) -> Rows {
         let producer = producer.map_or_else(String::new, |it| format!(" {} {}", it.id, it.epoch));
         let offsets = checkpoint.sources.iter().map(|(number, offset)| {
             let targets = (*number..self.counts.1 as i32).step_by(self.counts.0);
@@ -130,9 +176,7 @@ impl Progress {
                 (*offset, format!("{targets} {}{producer}", self.ids)),
             )
         });
-        Ok(here
-            .commit_progress(&self.group, &offsets.collect())
-            .await?)
+        offsets.collect()
     }
 }
 

@@ -44,6 +44,12 @@ pub async fn open(
             .await?;
             there.topic(name, false).await?
         }
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            return Err(CliError::failed_with_tip(
+                error.to_string(),
+                "the target needs the permissions read and write, and create if it does not exist",
+            ));
+        }
         other => other?,
     };
     let count = target.partitions.len() as i32;
