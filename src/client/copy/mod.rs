@@ -23,7 +23,6 @@ pub use self::resume::Checkpoint;
 use self::resume::Copied;
 pub use self::schema_ids::SchemaIds;
 use crate::bounds::Bounds;
-use crate::offsets::IsolationLevel;
 use crate::producer::accumulator::NewRecord;
 use crate::producer::{Deliveries, Delivery, Producer};
 use crate::{Client, Consumer};
