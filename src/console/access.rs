@@ -86,8 +86,8 @@ pub async fn rules(console: Arc<Console>, request: Request) -> Result<Response, 
     .await
 }
 
-/// The answer is a list of warnings.
-pub async fn add_rules(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {
+/// The answer has the number of rules that did not exist before, and warnings.
+pub async fn add_rules(console: Arc<Console>, mut request: Request) -> Result<Response, Error> {
     let mut rules = given_rules(&mut request).await?;
     for rule in &mut rules {
         if rule
@@ -107,10 +107,18 @@ pub async fn add_rules(_: Arc<Console>, mut request: Request) -> Result<Response
         ..Change::default()
     };
     let warnings = confirm(&request.caller, request.flag("yes"), change).await?;
+    let existing = {
+        let image = console.node.broker().metadata.image();
+        let stored = image.access().acls();
+        stored.filter(|(_, acl)| rules.contains(acl)).count()
+    };
     for result in request.caller.client().create_acls(&rules).await? {
         result?;
     }
-    Ok(response::json(&warnings))
+    let added = rules.len().saturating_sub(existing);
+    Ok(response::json(
+        &json!({ "added": added, "warnings": warnings }),
+    ))
 }
 
 pub async fn remove_rules(_: Arc<Console>, mut request: Request) -> Result<Response, Error> {

@@ -8,6 +8,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use crate::command_login::CommandLogin;
+use crate::rights::acl_version;
 use crate::state::{Console, compute};
 use crate::topics::is_own;
 use klamm_base::ids::BrokerId;
@@ -23,15 +24,17 @@ use klamm_web::{Error, Request, Response, response};
 /// Longest time to wait for the disks of a node.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Every open page repeats this call, to notice a node that does not answer and changed ACLs.
 pub async fn session(console: Arc<Console>, request: Request) -> Result<Response, Error> {
     let (session, broker) = (&request.caller.session, console.node.broker());
-    let metadata = request
-        .caller
-        .client()
-        .metadata(Topics::None, false)
-        .await?;
+    // It must not wait behind the caller's other requests.
+    let lent = request.caller.lend_client();
+    let metadata = lent.client.metadata(Topics::None, false).await?;
     let caller = request.caller.clone();
-    let command_login = compute(move || CommandLogin::of(&caller)).await?;
+    let (command_login, acl_version) =
+        compute(move || (CommandLogin::of(&caller), acl_version(&caller))).await?;
+    let others = metadata.brokers.iter().filter(|(id, _)| **id != broker.id);
+    let others = others.map(|(id, it)| json!({ "id": id, "address": it.address.to_string() }));
     let config = broker.config();
     let listener = config.listener(&session.listener);
     Ok(response::json(&json!({
@@ -40,6 +43,8 @@ pub async fn session(console: Arc<Console>, request: Request) -> Result<Response
         "has_unknown_groups": session.groups().is_unknown(),
         "is_authenticated": session.is_authenticated(),
         "may_administer": session.may_on_cluster(AclOperation::Alter),
+        "may_describe_cluster": session.may_on_cluster(AclOperation::Describe),
+        "acl_version": acl_version,
         "has_authorizer": broker.access.authorizer().is_some(),
         "read_only": config.http.is_console_read_only,
         "has_registry": console.registry.is_some(),
@@ -48,6 +53,7 @@ pub async fn session(console: Arc<Console>, request: Request) -> Result<Response
         "has_tls": listener.is_some_and(|it| it.protocol.has_tls()),
         "command_login": command_login,
         "node": broker.id,
+        "other_nodes": others.collect::<Vec<_>>(),
         "version": env!("CARGO_PKG_VERSION"),
     })))
 }

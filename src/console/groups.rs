@@ -86,14 +86,14 @@ pub async fn describe(console: Arc<Console>, request: Request) -> Result<Respons
     });
     let mut all = group.summary(&console, diagnosis.as_ref());
     all["members"] = members.collect();
-    let topics = group
-        .rows
-        .iter()
-        .map(|row| row.topic.clone())
-        .collect::<BTreeSet<_>>();
-    group
-        .add_unread_partitions(caller.client(), &topics)
-        .await?;
+    if !group.description.is_share() {
+        // A consumer that fails at the first record of a partition leaves no offset there.
+        let has_records = |row: &Progress| row.log_end_offset > row.log_start_offset;
+        let topics = group.topics();
+        group
+            .add_partitions(caller.client(), &topics, has_records)
+            .await?;
+    }
     all["assignor"] = json!(group.description.assignor);
     all["offsets"] = json!(group.rows);
     all["waiting"] = json!(group.waiting(diagnosis.as_ref()));
@@ -172,14 +172,19 @@ impl Group {
         Ok(Self { description, rows })
     }
 
-    /// Adds the partitions of these topics that have records, but neither an offset nor a member. A consumer
-    /// that fails at the first record leaves such a partition. It has no lag, because the group may not want it.
-    pub async fn add_unread_partitions(
+    pub fn topics(&self) -> BTreeSet<String> {
+        self.rows.iter().map(|row| row.topic.clone()).collect()
+    }
+
+    /// Adds the wanted partitions of these topics that have neither an offset nor a member. They have no lag,
+    /// because the group may not read them.
+    pub async fn add_partitions(
         &mut self,
         client: &Client,
         topics: &BTreeSet<String>,
+        is_wanted: fn(&Progress) -> bool,
     ) -> Result<(), ClientError> {
-        if topics.is_empty() || self.description.is_share() {
+        if topics.is_empty() {
             return Ok(());
         }
         let names = Vec::from_iter(topics.iter().map(String::as_str));
@@ -190,15 +195,15 @@ impl Group {
         if others.is_empty() {
             return Ok(());
         }
-        let bounds = known_bounds(client, others).await?;
-        let filled = bounds.iter().filter(|(_, it)| it.latest > it.earliest);
-        self.rows.extend(filled.map(|(partition, log)| Progress {
+        let bounds = known_bounds(client, others.clone()).await?;
+        let rows = others.iter().map(|partition| Progress {
             topic: partition.topic.to_string(),
             partition: partition.partition,
-            log_start_offset: Some(log.earliest),
-            log_end_offset: Some(log.latest),
+            log_start_offset: bounds.get(partition).map(|log| log.earliest),
+            log_end_offset: bounds.get(partition).map(|log| log.latest),
             ..Progress::default()
-        }));
+        });
+        self.rows.extend(rows.filter(is_wanted));
         self.rows
             .sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         Ok(())

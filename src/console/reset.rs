@@ -22,7 +22,7 @@ use klamm_web::{Error, Request, Response, response};
 struct ResetOptions {
     /// All topics of the group if it is missing.
     topic: Option<String>,
-    /// All partitions of the group in that topic if it is missing.
+    /// All partitions if it is missing, including those in which the group has no offset.
     partition: Option<i32>,
     to: To,
 }
@@ -54,10 +54,11 @@ pub async fn preview(_: Arc<Console>, mut request: Request) -> Result<Response, 
     }
     let client = request.caller.client();
     let mut group = Group::describe(client, &name).await?;
-    if options.partition.is_some() {
-        let topics = options.topic.iter().cloned().collect();
-        group.add_unread_partitions(client, &topics).await?;
-    }
+    let topics = match &options.topic {
+        Some(topic) => [topic.clone()].into(),
+        None => group.topics(),
+    };
+    group.add_partitions(client, &topics, |_| true).await?;
     let is_share = group.description.is_share();
     let mut rows = group.rows;
     rows.retain(|row| {

@@ -132,6 +132,7 @@ pub async fn describe(console: Arc<Console>, request: Request) -> Result<Respons
     });
     Ok(response::json(&json!({
         "name": name,
+        "id": topic.id.to_string(),
         "internal": is_own(console.node.broker(), name),
         "rights": rights.map(|it| it.name()).collect::<Vec<_>>(),
         "partitions": partitions.collect::<Vec<_>>(),

@@ -147,6 +147,14 @@ impl Schema {
         }
     }
 
+    /// Differences from `writer` that a registry accepts, although they can break readers.
+    pub fn risks(&self, writer: &Schema) -> Vec<Conflict> {
+        match (self, writer) {
+            (Self::Avro(reader), Self::Avro(writer)) => reader.changed_decimals(writer),
+            _ => Vec::new(),
+        }
+    }
+
     /// Appends the bytes that follow the schema id in a record. `message` names a message of Protobuf;
     /// the default is the first one. After an error, `out` is as before.
     pub fn encode(

@@ -101,6 +101,11 @@ export class Broker {
     await once(this.#children[0], "exit");
   }
 
+  /** Sends a signal only to the node. */
+  signal(name) {
+    this.#children[0].kill(name);
+  }
+
   /** Starts a consumer that runs until it is killed. */
   consumer(...words) {
     const child = this.#spawn(["consume", "--bootstrap-server", this.address, ...words]);

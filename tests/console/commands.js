@@ -96,10 +96,10 @@ secured("the commands of a group move the same offsets, and no others", async ({
 
   await user.field("Partition").selectOption("");
   await user.field("Move to").selectOption("latest");
-  await user.seesColumn("Preview", "New", ["3", "3", "3"]);
+  await user.seesColumn("Preview", "New", ["3", "3", "3", "3"]);
   await user.click("Reset offsets");
   await runInstead();
-  assert.deepEqual(offsets("billing"), ["orders,0,3", "orders,1,3", "orders,3,3"]);
+  assert.deepEqual(offsets("billing"), ["orders,0,3", "orders,1,3", "orders,2,3", "orders,3,3"]);
 
   // To the commands, this name is a pattern that also matches the other group.
   admin("klamm consume orders --group 'bill*' --from-beginning --max-messages 1");

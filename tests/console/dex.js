@@ -79,7 +79,6 @@ export class Dex {
     }));
   }
 
-
   setGroups(name, groups) {
     this.#groups.set(name, groups);
     return this.#restart();

@@ -115,3 +115,58 @@ scenario(
     assert.deepEqual(own.offsets("billing"), [4]);
   }),
 );
+
+scenario(
+  "a reset of all partitions includes those without an offset, and shows the zone of its time",
+  withNode(async (own, user) => {
+    own.fill(
+      "orders",
+      range(30).map((n) => ({ value: `v${n}`, partition: n % 3 })),
+      3,
+    );
+    own.shell("klamm group reset-offsets billing --topic orders:0,1 --to-latest --execute");
+    await user.open("groups/billing/reset", own.url);
+    await user.field("Move to").selectOption("time");
+    for (const [time, zone] of [
+      ["2024-01-01T12:00", "UTC+01:00"],
+      ["2024-07-01T12:00", "UTC+02:00"],
+    ]) {
+      await user.field("Time").fill(time);
+      await user.sees(zone);
+    }
+    await user.seesColumn("Preview", "New", ["0", "0", "0"]);
+    await user.click("Reset offsets");
+    await user.sees("its first offset in 1 partition, and will read 10 messages");
+    await user.confirm("Reset");
+    await user.dialogCloses();
+    assert.deepEqual(own.offsets("billing"), [0, 0, 0]);
+  }),
+);
+
+scenario(
+  "pending jobs have keys, pages, a filter and the states of the command, also on a phone",
+  withNode(async (own, user, page) => {
+    own.shell(`klamm topic create jobs --config delivery.delay.max.ms=2d &&
+      klamm config alter --group workers --config share.retry.backoff.ms=600000 --config share.retry.backoff.max.ms=600000 &&
+      seq 250 | sed 's/.*/order-&:job/' | klamm produce jobs -K : --deliver-in 1d &&
+      echo broken:job | klamm produce jobs -K : &&
+      klamm consume jobs --share-group workers --from-beginning --release --max-messages 1`);
+    await page.setViewportSize({ width: 400, height: 800 });
+    await user.open("queues/workers/pending", own.url);
+    await user.seesColumn("Blocking, failed and locked jobs", "State", ["backoff"]);
+    assert.match(own.shell(await user.command()), /backoff/);
+    await user.click("Next");
+    await user.sees("101–200 of 250");
+    await user.click("Next");
+    await user.seesColumn(
+      "Scheduled jobs",
+      "Key",
+      range(50).map((n) => `order-${201 + n}`),
+    );
+    await user.field("Find jobs").fill("order-237");
+    await user.click("Search");
+    await user.seesColumn("Scheduled jobs", "Key", ["order-237"]);
+    assert.deepEqual(own.shell(await user.command()).match(/order-\d+/g), ["order-237"]);
+    assert.ok(await user.canSee(page.getByRole("button", { name: /^Cancel job/ })));
+  }),
+);

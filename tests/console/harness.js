@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { after, test } from "node:test";
 import { chromium } from "playwright-core";
@@ -70,6 +71,22 @@ class User {
   dialogCloses = () => this.page.getByRole("dialog").waitFor({ state: "detached" });
   goTo = (name) => this.page.getByRole("navigation", { name: "Main" }).getByRole("link", { name, exact: true }).click();
   newTab = async () => new User(await context.newPage());
+
+  async download(format) {
+    const [file] = await Promise.all([this.page.waitForEvent("download"), this.click(`Download as ${format}`)]);
+    return { name: file.suggestedFilename(), text: readFileSync(await file.path(), "utf8") };
+  }
+
+  /** Whether all of an element is in the window, and no other one covers it. */
+  canSee = (locator) =>
+    locator.evaluate((element) => {
+      const { left, right, top, bottom } = element.getBoundingClientRect();
+      const ends = [
+        [left + 6, top + 2],
+        [right - 6, bottom - 2],
+      ];
+      return ends.every(([x, y]) => element.contains(document.elementFromPoint(x, y)));
+    });
 
   /** Waits for the text of a large number, with its note. */
   seesFigure = (name, text) =>

@@ -120,7 +120,7 @@ scenario(
     await user.sees("2 messages");
     await user.field("retention.ms").fill("1s");
     await user.click("Save");
-    await user.sees("This deletes about 2 records of audit.");
+    await user.sees("This deletes up to 2 records of audit; a segment is deleted once");
     await user.confirm("Cancel");
     await user.click("Empty topic");
     await user.field("Type audit to confirm").fill("audit");

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync, readdirSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { Broker } from "./broker.js";
 import { HOSTILE, eventually, node, range, scenario } from "./harness.js";
 
@@ -52,11 +52,6 @@ async function find(user, by, name, text) {
   await user.click("Search");
 }
 
-async function download(user, format) {
-  const [file] = await Promise.all([user.page.waitForEvent("download"), user.click(`Download as ${format}`)]);
-  return { name: file.suggestedFilename(), text: readFileSync(await file.path(), "utf8") };
-}
-
 scenario("job: newest messages", async (user, page) => {
   // Many timestamps are equal, so the screen and the command must agree on their order.
   const records = range(70).map((n) => ({ key: `k${n}`, partition: n % 3, timestamp: START, value: `v${n}` }));
@@ -102,9 +97,8 @@ scenario("job: find by field", async (user, page) => {
   await user.field("Name of the field, condition 2").fill("items[0].sku");
   await user.field("Find, condition 2").fill("A");
   await page.keyboard.press("Enter");
-  await user.seesColumn("Messages", "Key", keys([0]));
-  assert.deepEqual(await printed(user), keys([0, 2]));
-  assert.match((await caveats(page))[0], /cannot follow a path.*ignores condition 2/);
+  await listsAndPrints(user, keys([0]));
+  assert.deepEqual(await caveats(page), []);
   await page.reload();
   await user.seesColumn("Messages", "Key", keys([0]));
   await user.click("Remove condition 2");
@@ -125,10 +119,10 @@ scenario("job: export matches", async (user, page) => {
   await goToTopic(user, "ledger");
   await find(user, "Text", "", "refund");
   await user.sees("50 found");
-  const json = await download(user, "JSON");
+  const json = await user.download("JSON");
   const saved = JSON.parse(json.text);
   assert.deepEqual([json.name, saved.map((it) => it.key), saved.at(-1).value.text], ["ledger.json", refunds, long]);
-  const csv = (await download(user, "CSV")).text.trimEnd().split("\r\n");
+  const csv = (await user.download("CSV")).text.trimEnd().split("\r\n");
   assert.deepEqual(
     csv.slice(1).map((it) => JSON.parse(it.split(",")[4])),
     refunds,
@@ -154,7 +148,7 @@ scenario("what is shown, found and downloaded is what was written", async (user,
     await listsAndPrints(user, [key]);
   }
   await find(user, "Field", "price", "< 0");
-  await user.seesColumn("Messages", "Key", ["1.10"]);
+  await listsAndPrints(user, ["1.10"]);
 
   await user.open("topics/written");
   await user.seesColumn("Messages", "Key", ["1.10", "12E3"]);
@@ -162,7 +156,7 @@ scenario("what is shown, found and downloaded is what was written", async (user,
   for (const name of ["a.b", "price", "note"]) await page.getByRole("dialog").getByRole("checkbox", { name }).check();
   await user.confirm("Apply");
   await user.seesColumn("Messages", '["a.b"]', ["KÖLN", "Мир"]);
-  const lines = (await download(user, "CSV")).text.trimEnd().split("\r\n");
+  const lines = (await user.download("CSV")).text.trimEnd().split("\r\n");
   assert.deepEqual(
     lines.map((it) => it.split(",").slice(4, -1).join(" ")),
     ['key "[""a.b""]" "price" "note"', `"'1.10" "KÖLN" -5 "a;'=1+1"`, `"'12E3" "Мир" 19.90 "${long}"`],
@@ -182,7 +176,7 @@ scenario("a download can be cancelled, and saves nothing after an error", async 
   await user.click("Download as JSON");
   await user.sees("no file was saved");
   await page.unroute("**/read");
-  assert.equal(JSON.parse((await download(user, "JSON")).text).length, 120);
+  assert.equal(JSON.parse((await user.download("JSON")).text).length, 120);
   page.off("download", onDownload);
   assert.equal(files.length, 1);
 });
@@ -221,12 +215,14 @@ scenario("text is found as it is shown, by the screen and by its command", async
 scenario("the command has the limits of the screen, or says that it lacks them", async (user, page) => {
   const time = (n) => new Date(START + n * 1000).toISOString();
   await user.open(`topics/numbers?since=${time(10)}&until=${time(12)}`);
-  await listsAndPrints(user, keys([12, 11, 10]));
+  await listsAndPrints(user, keys([11, 10]));
   await user.open("topics/numbers?by=key&find=k39&find2=t39");
   await listsAndPrints(user, keys([39]));
   await user.open("topics/numbers?by=header&name=trace&find=h11");
-  await user.seesColumn("Messages", "Key", keys([11]));
-  assert.deepEqual(await caveats(page), ["The command cannot select by header."]);
+  await listsAndPrints(user, keys([11]));
+  assert.deepEqual(await caveats(page), []);
+  await user.open("topics/numbers?by=key&find=k39&by2=key&find2=k40");
+  await user.sees("The command ignores condition 2.");
   await user.open("topics/numbers?from=offset&offset=9999&partition=1");
   await user.sees("No message matches");
   assert.deepEqual(await printed(user), []);
@@ -279,7 +275,7 @@ scenario("chosen decoders change what is shown and found, but not what is saved"
   await user.seesColumn("Messages", "Key", ["9007199254740993"]);
   assert.deepEqual(await printed(user, "offset"), [0]);
   assert.match((await caveats(page))[0], /lacks the chosen decoder/);
-  const [saved] = JSON.parse((await download(user, "JSON")).text);
+  const [saved] = JSON.parse((await user.download("JSON")).text);
   assert.deepEqual([saved.key_hex, saved.value_hex], ["0020000000000001", "08960112026869"]);
 });
 
@@ -316,7 +312,7 @@ scenario("an offline partition does not look like lost messages", async (user, p
     await user.sees("This does not mean that they are lost");
     const lines = first.shell(`${await user.command()} --format '%k\\n'`);
     assert.deepEqual(lines.trim().split("\n").reverse(), others);
-    assert.equal((await download(user, "JSON")).name, "halves.incomplete.json");
+    assert.equal((await user.download("JSON")).name, "halves.incomplete.json");
     await user.sees("The saved file lacks");
     await find(user, "Key", "", `k${offline}`);
     await user.sees("Nothing in the other partitions");
@@ -343,6 +339,7 @@ scenario("messages are paged from the newest, the oldest, a time or an offset", 
   await user.field("Start").selectOption("time");
   const local = new Date(START + 117_000).toLocaleString("sv", { timeZone: "Europe/Vienna" });
   await page.getByLabel("Since").fill(local.replace(" ", "T").replace(/:00$/, ""));
+  await page.keyboard.press("Enter");
   await user.seesColumn("Messages", "Key", keys([117, 118, 119]));
   assert.deepEqual(await printed(user), keys([117, 118, 119]));
   await user.open("topics/numbers?from=offset&offset=7&partition=1");
@@ -355,7 +352,7 @@ scenario("messages are found by text, key, field and header", async (user, page)
   await listsAndPrints(user, keys([119, 79, 39]));
   await user.sees("searched 120 of 120");
   assert.equal(await page.locator("mark").count(), 3);
-  assert.deepEqual(await caveats(page), ["The command does not search headers."]);
+  assert.deepEqual(await caveats(page), []);
   await find(user, "Field", "tag", "t3");
   await listsAndPrints(user, keys([83, 43, 3]));
   await find(user, "Header", "trace", "h11");
@@ -430,8 +427,8 @@ scenario("hostile text stays text on the screen, in downloads and in commands", 
   await eventually(async () => assert.match(await panel.innerText(), /"n": 9007199254740993,\s+"__proto__": 1.10/));
   assert.equal(await panel.getByText(HOSTILE).count(), 2);
 
-  const json = (await download(user, "JSON")).text;
-  const csv = (await download(user, "CSV")).text;
+  const json = (await user.download("JSON")).text;
+  const csv = (await user.download("CSV")).text;
   assert.deepEqual(
     JSON.parse(json).map((it) => it.key ?? it.key_hex),
     ["ff00", HOSTILE, "=1+1"],
@@ -472,4 +469,48 @@ scenario("the form produces a message, and explains bad input", async (user) => 
   await user.sees("Offset 0");
   const [{ partition, key, value, headers }] = node.records("form");
   assert.deepEqual([partition, key, value, headers], [1, null, "hi", [{ key: "a", value: "b" }]]);
+});
+
+scenario("one entry selects exactly one hour, which shows its own offset from UTC", async (user, page) => {
+  const times = ["07-01T08:59:59.999", "07-01T09:00:00", "07-01T09:59:59.500", "07-01T10:00:00", "12-01T10:00:00"];
+  node.shell("klamm topic create hours --config retention.ms=-1");
+  node.produce(
+    "hours",
+    times.map((it, n) => ({ key: `k${n}`, value: "", timestamp: Date.parse(`2024-${it}Z`) })),
+  );
+  await user.open("topics/hours");
+  await user.seesColumn("Messages", "Key", keys([4, 3, 2, 1, 0]));
+  assert.deepEqual((await user.column("Messages", "Time ")).slice(0, 2), [
+    "2024-12-01 11:00:00.000 +01:00",
+    "2024-07-01 12:00:00.000 +02:00",
+  ]);
+  await user.click("Time range and options");
+  await page.getByLabel("Since").fill("2024-07-01T11:00");
+  await page.getByLabel("Until").fill("2024-07-01T12:00");
+  await page.keyboard.press("Enter");
+  await listsAndPrints(user, keys([2, 1]));
+  await page.getByRole("columnheader", { name: "Time +02:00" }).waitFor();
+
+  // Typing passes through dates that are invalid or far away.
+  const before = page.url();
+  await page.getByLabel("Since").focus();
+  await page.keyboard.type("06302024");
+  assert.equal(page.url(), before);
+  await page.keyboard.press("Enter");
+  await listsAndPrints(user, keys([2, 1, 0]));
+  assert.match(await user.command(), /--since 2024-06-30T09:00:00Z/);
+});
+
+scenario("in CSV, a whole value stays a number, and a null field is an empty cell", async (user) => {
+  node.fill(
+    "amounts",
+    ["19.90", "-5.10", "007", '{"a":null,"b":"null"}'].map((value) => ({ value })),
+  );
+  await user.open("topics/amounts?from=oldest&columns=a%0Ab");
+  await user.sees("19.90");
+  const lines = (await user.download("CSV")).text.trimEnd().split("\r\n").slice(1);
+  assert.deepEqual(
+    lines.map((it) => it.split(",").slice(5, 7).join()),
+    ["19.90,", "-5.10,", `"'007",`, ',"null"'],
+  );
 });

@@ -24,6 +24,12 @@ scenario("a node shows its disks, partitions, connections and configs", async (u
   await eventually(async () => assert.equal((await user.column("Configs", "Value"))[0], "false"));
   await user.sees("set at the start");
   assert.match(node.shell(await user.command()), /rest.proxy.enable/);
+  const commands = await page
+    .locator(".card", { hasText: "Quotas and broker defaults" })
+    .locator("code")
+    .allTextContents();
+  assert.equal(commands.length, 4);
+  for (const command of commands.filter((it) => /list|describe/.test(it))) node.shell(command);
 
   await user.open("nodes/7");
   await user.sees("The cluster has no node 7.");

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { HOSTILE, eventually, node, scenario } from "./harness.js";
+import { HOSTILE, eventually, node, range, scenario } from "./harness.js";
 
 const content = (record) => ({ ...record, offset: 0, timestamp: 0 });
 const base64 = (...bytes) => Buffer.from(bytes).toString("base64");
@@ -128,4 +128,62 @@ scenario("a download restores its messages", async (user, page) => {
   node.shell("klamm produce restored --input json", readFileSync(await file.path()));
   const all = (topic) => node.records(topic).map((it) => ({ ...it, topic: "" }));
   assert.deepEqual(all("restored"), all("saved"));
+});
+
+scenario("an edit keeps the other line breaks, and an unused header row is not sent", async (user, page) => {
+  node.fill("edited", [{ key: "a\r\nb", value: "one\r\ntwo\nthree\rfour", headers: [{ key: "h", value: "1\r\n2" }] }]);
+  await produceAgain(user, "edited", "0:0");
+  await user.field("Key").fill("a\nb\nc");
+  await user.field("Value").press("Control+Home");
+  await user.field("Value").press("ArrowDown");
+  await page.keyboard.type("2:");
+  await user.field("Value of header 1").press("End");
+  await page.keyboard.type("3");
+  await user.click("Add header");
+  const { key, value, headers } = await sendBothWays(user, "edited");
+  assert.deepEqual(
+    [key, value, headers],
+    ["a\r\nb\r\nc", "one\r\n2:two\nthree\rfour", [{ key: "h", value: "1\r\n23" }]],
+  );
+});
+
+scenario("a double click or a held key produces one message", async (user, page) => {
+  node.fill("once", []);
+  await user.open("topics/once/produce");
+  await user.field("Value").fill("v");
+  const button = page.getByRole("button", { name: "Produce" });
+  await button.evaluate((it) => [1, 2].forEach(() => it.form.requestSubmit()));
+  await user.sees("at offset 0");
+
+  // The first request is over before the second click or key press.
+  await button.hover();
+  for (const clickCount of [1, 2]) {
+    await page.mouse.down({ clickCount });
+    await page.mouse.up({ clickCount });
+    await user.sees("at offset 1");
+  }
+  await user.field("Value").focus();
+  await page.keyboard.down("Control");
+  for (let presses = 0; presses < 2; presses++) {
+    await page.keyboard.down("Enter");
+    await user.sees("at offset 2");
+  }
+  await page.keyboard.up("Enter");
+  await page.keyboard.up("Control");
+  assert.equal(node.records("once").length, 3);
+});
+
+scenario("the form warns of a topic whose keys are spread, and growth says how many keys move", async (user) => {
+  node.fill(
+    "spread",
+    range(60).map((n) => ({ key: `k${n}`, value: "v", partition: n % 3 })),
+    3,
+  );
+  await user.open("topics/spread/produce");
+  await user.field("Key").fill("k1");
+  await user.click("Produce");
+  await user.sees("different partitioners");
+  await user.click("Partitions", "link");
+  await user.click("Add partitions");
+  await user.sees(/About \d+ % of the keys of spread move/);
 });

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { Broker } from "./broker.js";
-import { scenario } from "./harness.js";
+import { scenario, withNode } from "./harness.js";
 
 const SETTINGS = ["authorizer.class.name=StandardAuthorizer", "super.users=User:ANONYMOUS"];
 
@@ -47,3 +47,29 @@ scenario("a rule that denies nothing needs a confirmation, and a removal keeps s
     await node.stop();
   }
 });
+
+scenario(
+  "the rules of a user are matched exactly, and differ by their host also on a phone",
+  withNode(async (node, user, page) => {
+    node.shell(`klamm user create al && klamm acl allow alice write orders &&
+      klamm acl allow al read orders --from 10.0.0.1 && klamm acl allow al read orders --from 10.0.0.2`);
+    await page.setViewportSize({ width: 400, height: 800 });
+    await user.open("users", node.url);
+    await page.getByRole("row", { name: /al/ }).getByRole("link", { name: "ACLs" }).click();
+    await user.seesColumn("Rules", "User", ["al", "al"]);
+    assert.doesNotMatch(node.shell(await user.command()), /alice/);
+    assert.ok(await user.canSee(page.getByText("10.0.0.2")));
+    await user.click("Remove the rule: Allow al Read on topic orders from 10.0.0.2");
+    await page.getByRole("dialog").getByText("10.0.0.2", { exact: true }).waitFor();
+    await user.confirm("Remove rule");
+    await user.seesColumn("Rules", "From", ["10.0.0.1"]);
+    await page.locator("main:focus").waitFor();
+
+    await user.click("Add rule");
+    await user.field("User").fill("alice");
+    await user.field("Name").fill("orders");
+    await user.field("Write").check();
+    await user.confirm("Add rule");
+    await user.sees("This rule already exists");
+  }, SETTINGS),
+);

@@ -151,3 +151,38 @@ scenario("a message is produced with a schema, and leads to it", async (user, pa
   await user.open("schemas?q=typed");
   await user.seesColumn("Subjects", "Type", ["Avro"]);
 });
+
+scenario("the form trims a subject, and reports a known, an invalid and a risky schema", async (user) => {
+  const priced = (scale) =>
+    record({ name: "amount", type: ["null", { type: "bytes", logicalType: "decimal", precision: 9, scale }] });
+  const versions = () => node.http("GET", "subjects/prices-value/versions");
+  await node.http("POST", "subjects/prices-value/versions", { schema: priced(2) });
+  await user.open("new-schema");
+  await user.field("Subject").fill("prices-value ");
+  for (const [schema, verdict] of [
+    ['"string"', "Not compatible."],
+    ["{", "Not a valid schema."],
+    [priced(2), "This is already version 1."],
+    [priced(3), "The decimal at 'amount' has precision 9 and scale 3 in the new schema"],
+  ]) {
+    await user.field("Schema").fill(schema);
+    await user.click("Register");
+    await user.sees(verdict);
+  }
+  assert.deepEqual(await versions(), [1]);
+  await user.click("Register anyway");
+  await user.sees("2 versions");
+});
+
+scenario("a search for a number finds an Avro decimal with more digits", async (user) => {
+  const amount = { name: "amount", type: { type: "bytes", logicalType: "decimal", precision: 9, scale: 2 } };
+  await node.http("POST", "subjects/decimals-value/versions", { schema: record(amount) });
+  node.fill("decimals", []);
+  node.shell(
+    "klamm produce decimals --value-subject decimals-value",
+    '{"id":1,"amount":"19.90"}\n{"id":2,"amount":"19.91"}',
+  );
+  await user.open("topics/decimals?by=field&name=amount&find=19.9");
+  await user.seesColumn("Messages", "Value", ['{"id": 1, "amount": "19.90"}']);
+  assert.equal(node.shell(await user.command()), '{"id":1,"amount":"19.90"}\n');
+});

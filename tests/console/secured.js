@@ -188,3 +188,74 @@ scenario(
     }
   },
 );
+
+/** `ann` has the password `first`, and may write to `orders`. `admin(words)` runs a command. */
+function withAnn(name, body) {
+  scenario(name, async (user, page) => {
+    const node = new Broker();
+    try {
+      await start(node);
+      const admin = (words, input) => node.shell(`klamm ${words} --user admin --mechanism PLAIN`, input);
+      const setPassword = (password) =>
+        fetch(`${node.url}console/api/user?name=ann`, {
+          method: "PUT",
+          body: JSON.stringify(password),
+          headers: { authorization: `Basic ${btoa("admin:secret")}`, "content-type": "application/json" },
+        });
+      await setPassword("first");
+      admin("topic create orders");
+      admin("acl allow ann write orders");
+      user.expected.push("401", "403");
+      await user.open("topics/orders/produce", node.url);
+      await logIn(user, "ann", "first");
+      await user.field("Value").waitFor();
+      await body({ user, page, admin, setPassword });
+      await page.goto("about:blank");
+    } finally {
+      await node.stop();
+    }
+  });
+}
+
+withAnn("a user whose password was changed reads why, and keeps her draft", async ({ user, setPassword }) => {
+  await user.field("Value").fill("my draft");
+  await setPassword("second");
+  await user.sees("no longer accepts your password");
+  await logIn(user, "ann", "second");
+  assert.equal(await user.field("Value").inputValue(), "my draft");
+});
+
+withAnn("lists say what permissions hide, and a new permission needs no reload", async ({ user, page, admin }) => {
+  await user.goTo("Consumer groups");
+  await user.sees("Only groups that you may describe are listed");
+  await user.goTo("Events");
+  await user.sees("You may not see this");
+  assert.doesNotMatch(await page.locator("main").innerText(), /`/);
+  admin("acl allow ann describe --cluster");
+  await user.sees("are left out, including their deletions");
+
+  admin("produce orders", "readable");
+  await user.goTo("Topics");
+  await user.click("orders", "link");
+  await user.sees("You may not see this");
+  admin("acl allow ann read orders");
+  await user.seesColumn("Messages", "Value", ["readable"]);
+});
+
+withAnn(
+  "changing one's own password warns first, shows it afterwards and keeps the login",
+  async ({ user, page, admin }) => {
+    admin("acl allow ann alter --cluster");
+    await user.goTo("Users");
+    await user.click("Change the password of ann");
+    await user.sees("This is your own user");
+    const password = await user.field("Password").inputValue();
+    await user.field("Close the connections that use an earlier password").check();
+    await user.confirm("Change password");
+    await user.sees("You stay logged in here");
+    assert.equal(await user.field("Password").inputValue(), password);
+    await user.confirm("Close");
+    await page.reload();
+    await user.seesColumn("Users", "User", ["annyou"]);
+  },
+);

@@ -1,6 +1,7 @@
 // All tests run in one process, so that they share a browser and a node.
 
 import "./messages.js";
+import "./transactions.js";
 import "./topics.js";
 import "./links.js";
 import "./groups.js";
@@ -10,6 +11,7 @@ import "./events.js";
 import "./nodes.js";
 import "./backup.js";
 import "./frame.js";
+import "./outages.js";
 import "./rules.js";
 import "./jobs.js";
 import "./problems.js";

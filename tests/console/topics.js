@@ -67,3 +67,29 @@ scenario("a topic is created, changed, and deleted after a question", async (use
   await user.open("topics/-changed");
   await user.sees("Not found");
 });
+
+scenario("on a phone, the Save bar leaves the edited setting visible, and Enter saves", async (user, page) => {
+  node.fill("narrow", []);
+  await page.setViewportSize({ width: 400, height: 700 });
+  await user.open("topics/narrow/settings");
+  const field = user.field("max.message.bytes");
+  await field.focus();
+  await field.evaluate((it) => {
+    const content = it.closest(".content");
+    content.scrollBy(0, it.getBoundingClientRect().bottom - content.getBoundingClientRect().bottom + 30);
+  });
+  await page.keyboard.type("2MiB");
+  await user.sees("1 unsaved change");
+  await eventually(async () => assert.ok(await user.canSee(field)));
+  await page.keyboard.press("Enter");
+  await user.confirm("Change");
+  await user.sees("Changed 1 setting");
+});
+
+scenario("a compacted topic says that it cannot be emptied before its name is asked for", async (user, page) => {
+  node.shell("klamm topic create compacted --config cleanup.policy=compact");
+  await user.open("topics/compacted/settings");
+  await user.click("Empty topic");
+  await user.sees("the topic is compacted");
+  assert.equal(await page.getByRole("dialog").getByRole("textbox").count(), 0);
+});

@@ -29,16 +29,16 @@ fn changes_say_how_many_records_they_delete_and_scripts_continue() {
         ),
         (
             "topic alter orders -c retention.ms=30",
-            "about 100 records of orders",
+            "up to 100 records of orders",
         ),
-        ("topic alter orders -c retention.ms=1d", "about 30 records"),
+        ("topic alter orders -c retention.ms=1d", "up to 30 records"),
         (
             "topic alter orders -c retention.bytes=0",
-            "about 100 records",
+            "up to 100 records",
         ),
         (
             "topic alter kept --delete-config retention.ms",
-            "about 1 record of kept",
+            "up to 1 record of kept",
         ),
         (
             "config alter --topic orders --append cleanup.policy=compact",
@@ -46,7 +46,7 @@ fn changes_say_how_many_records_they_delete_and_scripts_continue() {
         ),
         (
             "config alter --broker-defaults --config log.retention.ms=1d",
-            "about 30 records of orders\n",
+            "up to 30 records of orders; a segment",
         ),
     ] {
         at.fails(0, &format!("{line} --dry-run"), &[says]);
@@ -78,7 +78,8 @@ fn changes_say_how_many_records_they_delete_and_scripts_continue() {
 fn console_and_rest_proxy_give_the_same_count() {
     let (node, _at) = orders();
     let http = Http::to(node.address());
-    let expected = "this deletes about 30 records of orders";
+    let expected = "this deletes up to 30 records of orders; a segment is deleted once all its records exceed the limit, \
+                    which brokers check every 5 minutes by default";
     let preview = http.post(
         "/console/api/topics/orders/settings-preview",
         json!({ "retention.ms": "1d" }),

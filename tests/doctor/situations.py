@@ -450,4 +450,4 @@ def deletion_at_a_terminal(scene):
             while more := os.read(screen, 4096):
                 shown += more
         os.close(screen)
-        assert done.returncode == code and b"about 3 records" in shown and b"[y/N]" in shown, shown
+        assert done.returncode == code and b" 3 records" in shown and b"[y/N]" in shown, shown

@@ -18,6 +18,8 @@ pub struct Loss {
     is_upper_bound: bool,
     /// A topic becomes compacted.
     pub(super) compacts: bool,
+    /// A limit of the retention is lowered. Brokers enforce it later, and only for whole segments.
+    pub(super) by_retention: bool,
     /// Why further records could not be counted.
     pub(super) obstacle: Option<String>,
     /// What happens to the jobs of share groups, as clauses.
@@ -76,7 +78,7 @@ impl Loss {
                 plural((self.topics.len() - NAMED_TOPICS) as i64, "other topic")
             );
         }
-        let about = if self.is_upper_bound {
+        let about = if self.is_upper_bound || self.by_retention {
             "up to"
         } else {
             "about"
@@ -87,6 +89,9 @@ impl Loss {
         );
         if self.compacts {
             text += ": compaction keeps only the last record of each key, and none without a key";
+        }
+        if self.by_retention {
+            text += "; a segment is deleted once all its records exceed the limit, which brokers check every 5 minutes by default";
         }
         if let Some(why) = &self.obstacle {
             text += &format!("; further ones cannot be counted: {why}");

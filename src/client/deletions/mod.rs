@@ -225,6 +225,7 @@ impl Client {
                 .and_then(|log| new.first_kept(log, young, local, sizes.get(partition).copied()));
             loss.add(&partition.topic, log, cut);
             loss.compacts |= new.compacts;
+            loss.by_retention |= new.ms.is_some() || new.bytes.is_some();
         }
         Ok(())
     }

@@ -83,6 +83,9 @@ struct Fields<'a> {
     value_original_base64: Option<String>,
     key_error: Option<IgnoredAny>,
     value_error: Option<IgnoredAny>,
+    /// The console's downloads have the state of a record's transaction.
+    #[serde(rename = "transaction")]
+    _transaction: Option<IgnoredAny>,
     #[serde(borrow, default, deserialize_with = "headers")]
     headers: Vec<Header<'a>>,
 }

@@ -3,6 +3,7 @@
 import { logIn } from "./lib/api.js";
 import { useLoad } from "./lib/hooks.js";
 import { html, render, useErrorBoundary } from "./lib/html.js";
+import { ignoreRepeats } from "./lib/repeats.js";
 import { route } from "./lib/route.js";
 import { received, session } from "./lib/session.js";
 import { profile } from "./lib/shell.js";
@@ -72,4 +73,5 @@ function App() {
   return html`<${Frame}><${Screen} key=${parts.slice(0, 2).join("/")} parts=${parts} query=${query} /><//>`;
 }
 
+ignoreRepeats();
 render(html`<${App} />`, document.getElementById("app"));

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::binary::Binary;
+use super::transactions::State;
 use klamm_base::ids::{Offset, TimestampMs};
 use klamm_client::records::hex;
 use klamm_client::search::json::{self, Path};
@@ -54,7 +55,8 @@ struct Message<'a> {
     headers: Vec<(Cow<'a, str>, Option<Datum<'a>>)>,
     /// Whether some of it is left out.
     cut: bool,
-    transactional: bool,
+    /// Null outside of a transaction.
+    transaction: Option<State>,
     compression: Option<&'static str>,
     /// One for each column; null where the message has no such field.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -135,6 +137,7 @@ impl Decoder {
         &mut self,
         partition: i32,
         batch: &BatchHeader,
+        transaction: Option<State>,
         record: &RecordRef<'_>,
     ) -> String {
         let limit = |short| if self.is_complete { usize::MAX } else { short };
@@ -162,7 +165,7 @@ impl Decoder {
             key,
             value,
             headers,
-            transactional: batch.is_transactional(),
+            transaction,
             compression: Codec::from_id(batch.compression_id())
                 .filter(|it| *it != Codec::None)
                 .map(Codec::name),

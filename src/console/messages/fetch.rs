@@ -4,6 +4,7 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 
 use super::scan::Chunk;
+use super::transactions::{OpenTransactions, Transactions};
 use klamm_base::ErrorCode;
 use klamm_base::ids::{BrokerId, Offset, TopicPartition};
 use klamm_client::Client;
@@ -24,10 +25,19 @@ pub struct Fetch {
     pub from: Offset,
     /// The first batch is returned even if it is larger.
     pub bytes: usize,
-    pub isolation: IsolationLevel,
+    /// Set if `from` is not below the last stable offset.
+    pub open: Option<OpenTransactions>,
 }
 
 impl Fetch {
+    /// Only `ReadCommitted` names the aborted transactions, so it is used wherever it returns records.
+    fn isolation(&self) -> IsolationLevel {
+        match self.open {
+            Some(_) => IsolationLevel::ReadUncommitted,
+            None => IsolationLevel::ReadCommitted,
+        }
+    }
+
     /// Looks up the leader if `leader` is missing or fails.
     pub async fn send(
         self,
@@ -78,7 +88,7 @@ impl Fetch {
             .next();
         let row = row.unwrap_or_default();
         outcome(&name, row.error_code, &None)?;
-        let is_late = are_records_late(&row, self.from, self.isolation);
+        let is_late = are_records_late(&row, self.from, self.isolation());
         let batches = row.records.unwrap_or_default();
         if batches.is_empty() && response.throttle_time_ms > 0 {
             return Ok(None);
@@ -96,7 +106,10 @@ impl Fetch {
         Ok(Some(Chunk {
             from: self.from,
             batches,
-            aborted,
+            transactions: match &self.open {
+                Some(open) => Transactions::Unstable(open.clone()),
+                None => Transactions::Stable(aborted),
+            },
         }))
     }
 
@@ -112,7 +125,7 @@ impl Fetch {
             .with_max_wait_ms(MAX_WAIT_MS)
             .with_min_bytes(1)
             .with_max_bytes(self.bytes as i32)
-            .with_isolation_level(self.isolation as i8)
+            .with_isolation_level(self.isolation() as i8)
             .with_topics(vec![topic])
     }
 }

@@ -14,6 +14,7 @@ mod reader;
 mod scan;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,7 +64,9 @@ pub async fn read(console: Arc<Console>, mut request: Request) -> Result<Respons
 
 async fn report(mut reader: Reader, sink: Sink) {
     let head = json!({
+        "topic_id": reader.topic.id.to_string(),
         "partitions": reader.partitions,
+        "open_transactions": reader.extent.open_transactions(),
         "ends": reader.extent.ends,
         "held_back": reader.extent.held_back,
         "total": reader.page.unread(),
@@ -102,9 +105,10 @@ fn progress(reader: &mut Reader, end: Option<&(&str, Value)>) -> String {
     let end = end
         .map(|(name, value)| format!(r#","{name}":{value}"#))
         .unwrap_or_default();
+    let hides_aborted = reader.hides_aborted;
     let (has_schemas, undecoded) = (reader.has_schemas, json!(reader.undecoded));
     format!(
-        r#"{{"messages":[{messages}],"cursor":{cursor},"unread":{unread},"bytes":{bytes},"has_schemas":{has_schemas},"undecoded":{undecoded}{end}}}"#
+        r#"{{"messages":[{messages}],"cursor":{cursor},"unread":{unread},"bytes":{bytes},"has_schemas":{has_schemas},"hides_aborted":{hides_aborted},"undecoded":{undecoded}{end}}}"#
     ) + "\n"
 }
 

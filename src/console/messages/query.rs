@@ -6,6 +6,7 @@ use serde::Deserialize;
 
 use super::binary::Binary;
 use super::page::{Order, Span};
+use super::transactions::OpenTransactions;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
 use klamm_client::Client;
 use klamm_client::bounds::{known_bounds, offsets_at};
@@ -26,8 +27,8 @@ pub struct Query {
     pub partition: Option<i32>,
     /// The first offset in the order of reading.
     pub offset: Option<Offset>,
-    /// Both ends are included.
     pub since: Option<TimestampMs>,
+    /// Records with this timestamp are left out.
     pub until: Option<TimestampMs>,
     pub search: Option<Search>,
     /// Further conditions. A message must meet all of them.
@@ -52,6 +53,23 @@ pub struct Extent {
     pub ends: BTreeMap<i32, Offset>,
     /// The number of offsets from the first open transaction on.
     pub held_back: i64,
+    /// With `uncommitted`, the partitions that have an open transaction, and their last stable offsets.
+    unstable: BTreeMap<i32, (Offset, OpenTransactions)>,
+}
+
+impl Extent {
+    /// The open transactions of a partition, unless `offset` is below all of them.
+    pub fn open_at(&self, partition: i32, offset: Offset) -> Option<OpenTransactions> {
+        let (stable_end, open) = self.unstable.get(&partition)?;
+        (offset >= *stable_end).then(|| open.clone())
+    }
+
+    /// The partition and the first offset of each open transaction.
+    pub fn open_transactions(&self) -> Vec<(i32, Offset)> {
+        let all = self.unstable.iter();
+        all.flat_map(|(id, (_, open))| open.values().map(move |first| (*id, *first)))
+            .collect()
+    }
 }
 
 impl Query {
@@ -106,7 +124,13 @@ impl Query {
             .iter()
             .map(|it| (it.clone(), OffsetSpec::Latest))
             .collect();
-        let readable = all_found(client.list_offsets(latest, self.isolation()).await?)?;
+        let stable = client.list_offsets(latest, IsolationLevel::ReadCommitted);
+        let stable = all_found(stable.await?)?;
+        let unstable = bounds
+            .iter()
+            .filter(|(name, log)| self.uncommitted && stable[*name] < log.latest);
+        let unstable = unstable.map(|(name, _)| (name.clone(), stable[name]));
+        let unstable = BTreeMap::from_iter(unstable);
         let firsts = match self.since {
             Some(since) => offsets_at(client, &led, since, self.isolation()).await?,
             None => BTreeMap::new(),
@@ -120,9 +144,13 @@ impl Query {
             spans: Vec::new(),
             ends: BTreeMap::new(),
             held_back: 0,
+            unstable: Box::pin(with_open_transactions(client, unstable)).await?,
         };
         for (name, log) in bounds {
-            let (id, mut start, mut end) = (name.partition, log.earliest, readable[&name]);
+            let (id, mut start, mut end) = (name.partition, log.earliest, stable[&name]);
+            if self.uncommitted {
+                end = end.max(log.latest);
+            }
             extent.ends.insert(id, end);
             extent.held_back += (log.latest - end).max(0);
             let mut narrow =
@@ -151,4 +179,21 @@ impl Query {
         }
         Ok(extent)
     }
+}
+
+async fn with_open_transactions(
+    client: &Client,
+    stable_ends: BTreeMap<TopicPartition, Offset>,
+) -> Result<BTreeMap<i32, (Offset, OpenTransactions)>, Error> {
+    if stable_ends.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let partitions = Vec::from_iter(stable_ends.keys().cloned());
+    let producers = client.describe_producers(partitions).await?;
+    let all = stable_ends.into_iter().map(|(name, end)| {
+        let known = producers.get(&name).into_iter().flatten().flatten();
+        let open = known.filter_map(|it| Some((it.producer_id, it.transaction_start_offset?)));
+        (name.partition, (end, open.collect()))
+    });
+    Ok(all.collect())
 }

@@ -2,6 +2,7 @@
 //!
 //! The futures that call the client are boxed. Otherwise they are nested too deeply for the compiler.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use futures_util::stream::FuturesUnordered;
@@ -15,7 +16,7 @@ use super::query::{Extent, Query};
 use super::scan::{Chunk, Scan, Scanner};
 use crate::state::Console;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{TimestampMs, TopicPartition};
+use klamm_base::ids::TopicPartition;
 use klamm_base::metadata::access::{AclOperation, AclResourceType};
 use klamm_client::Client;
 use klamm_client::bounds::bounds;
@@ -32,7 +33,7 @@ pub struct Reader {
     console: Arc<Console>,
     pub caller: Arc<Caller>,
     client: Arc<Client>,
-    topic: Topic,
+    pub topic: Topic,
     order: Order,
     isolation: IsolationLevel,
     /// Locked by one step at a time.
@@ -48,6 +49,8 @@ pub struct Reader {
     pub bytes: usize,
     /// Whether the schema of a scanned record was found.
     pub has_schemas: bool,
+    /// Whether records of aborted transactions were left out.
+    pub hides_aborted: bool,
     /// Why a schema that exists, or may exist, was not available.
     pub undecoded: Option<String>,
 }
@@ -91,8 +94,11 @@ impl Reader {
         let paths = |all: &Vec<String>| all.iter().map(|it| Path::new(it)).collect();
         let scanner = Scanner {
             order: query.order,
-            times: query.since.unwrap_or(TimestampMs::MIN)
-                ..=query.until.unwrap_or(TimestampMs::MAX),
+            times: (
+                query.since.map_or(Bound::Unbounded, Bound::Included),
+                query.until.map_or(Bound::Unbounded, Bound::Excluded),
+            ),
+            shows_aborted: query.uncommitted,
             filter,
             decoder: Decoder {
                 has_registry: console.registry.is_some(),
@@ -112,6 +118,7 @@ impl Reader {
             _lent: lent,
             bytes: 0,
             has_schemas: false,
+            hides_aborted: false,
             undecoded: None,
             console,
             caller,
@@ -138,11 +145,12 @@ impl Reader {
         let client = self.client.clone();
         let mut fetches = FuturesUnordered::new();
         for lane in lanes {
+            let from = lane.fetch_offset(self.order);
             let fetch = Fetch {
                 partition: self.name_of(&lane),
-                from: lane.fetch_offset(self.order),
+                from,
                 bytes: lane.fetch_bytes,
-                isolation: self.isolation,
+                open: self.extent.open_at(lane.partition, from),
             };
             let leader = self.topic.partitions[lane.partition as usize].leader;
             fetches.push(Box::pin(fetch.send(&client, leader)).map(|it| (lane, it)));
@@ -163,6 +171,7 @@ impl Reader {
             }
         }
         scans.sort_by_key(|it| it.lane.partition);
+        self.hides_aborted |= scans.iter().any(|it| it.hides_aborted);
         self.bytes += scans.iter().map(|it| it.bytes).sum::<usize>();
         self.page
             .add(scans.into_iter().map(|it| (it.lane, it.found)).collect());

@@ -4,14 +4,14 @@
 //! are decoded are examined.
 
 use std::collections::VecDeque;
-use std::ops::{Range, RangeInclusive};
+use std::ops::{Bound, Range, RangeBounds};
 
 use bytes::Bytes;
 
 use super::decoder::Decoder;
 use super::page::{Found, Lane, Order, Place};
+use super::transactions::{State, Transactions};
 use klamm_base::ids::{Offset, TimestampMs};
-use klamm_client::aborted::AbortedTransactions;
 use klamm_client::search::Scratch;
 use klamm_client::search::{Filter, Shown};
 use klamm_protocol::record::batches::{Batch, batches};
@@ -30,12 +30,13 @@ const FOUND_BYTES_MAX: usize = if cfg!(test) { 400 } else { 1 << 20 };
 pub struct Chunk {
     pub from: Offset,
     pub batches: Bytes,
-    pub aborted: AbortedTransactions,
+    pub transactions: Transactions,
 }
 
 pub struct Scanner {
     pub order: Order,
-    pub times: RangeInclusive<TimestampMs>,
+    pub times: (Bound<TimestampMs>, Bound<TimestampMs>),
+    pub shows_aborted: bool,
     pub filter: Option<Filter>,
     pub decoder: Decoder,
     pub buffers: Buffers,
@@ -54,6 +55,8 @@ pub struct Scan {
     pub found: Vec<Found>,
     /// After decompression.
     pub bytes: usize,
+    /// Whether a batch of an aborted transaction was left out.
+    pub hides_aborted: bool,
     found_bytes: usize,
     /// The scan ends with this many messages, or at this place.
     room: usize,
@@ -73,6 +76,7 @@ impl Scanner {
             lane: lane.clone(),
             found: Vec::new(),
             bytes: 0,
+            hides_aborted: false,
             found_bytes: 0,
             room,
             bar,
@@ -92,7 +96,11 @@ impl Scanner {
         }
         let mut body = std::mem::take(&mut self.buffers.body);
         let mut stop = None;
-        for (batch, _) in needed.iter().filter(|(_, is_skipped)| !is_skipped) {
+        for (batch, state) in needed.iter().filter(|it| !it.0.header.is_control()) {
+            if *state == Some(State::Aborted) && !self.shows_aborted {
+                scan.hides_aborted = true;
+                continue;
+            }
             let damaged = |why| {
                 format!(
                     "the batch at offset {} is unreadable: {why}",
@@ -100,7 +108,7 @@ impl Scanner {
                 )
             };
             stop = self
-                .scan_batch(batch, &mut body, &mut scan)
+                .scan_batch(batch, *state, &mut body, &mut scan)
                 .map_err(damaged)?;
             if stop.is_some() {
                 break;
@@ -119,6 +127,7 @@ impl Scanner {
     fn scan_batch(
         &mut self,
         batch: &Batch<'_>,
+        state: Option<State>,
         buffer: &mut Vec<u8>,
         scan: &mut Scan,
     ) -> Result<Option<Offset>, String> {
@@ -142,7 +151,7 @@ impl Scanner {
             if self.is_wanted(record, has_text) {
                 let json = self
                     .decoder
-                    .render(scan.lane.partition, &batch.header, record);
+                    .render(scan.lane.partition, &batch.header, state, record);
                 scan.found_bytes += json.len();
                 scan.found.push(Found {
                     rank: scan.lane.rank,
@@ -185,8 +194,8 @@ impl Scanner {
     }
 }
 
-/// A batch, and whether it is a marker or aborted.
-type Needed<'a> = (Batch<'a>, bool);
+/// A batch, and the state of its transaction.
+type Needed<'a> = (Batch<'a>, Option<State>);
 
 /// The batches that begin before the end of `unread`, and the offsets about which the chunk tells
 /// everything.
@@ -194,10 +203,19 @@ fn needed_batches<'a>(
     chunk: &'a Chunk,
     unread: &Range<Offset>,
 ) -> Result<(Vec<Needed<'a>>, Range<Offset>), String> {
-    let (mut needed, mut aborted) = (Vec::new(), chunk.aborted.clone());
-    let mut covered = chunk.from..unread.end;
+    // Later batches matter only for their markers, so damage among them is ignored.
+    let mut all: Vec<Batch<'a>> = Vec::new();
     for batch in batches(&chunk.batches) {
-        let batch = batch.map_err(|why| format!("after offset {}: {why}", chunk.from))?;
+        let is_beyond = |last: &Batch<'_>| last.header.base_offset >= unread.end;
+        match batch {
+            Ok(batch) => all.push(batch),
+            Err(_) if all.last().is_some_and(is_beyond) => break,
+            Err(why) => return Err(format!("after offset {}: {why}", chunk.from)),
+        }
+    }
+    let (mut needed, states) = (Vec::new(), chunk.transactions.states(&all));
+    let mut covered = chunk.from..unread.end;
+    for (batch, state) in all.into_iter().zip(states) {
         covered.start = covered
             .start
             .min(batch.header.base_offset)
@@ -206,7 +224,7 @@ fn needed_batches<'a>(
         if batch.header.base_offset >= unread.end {
             break;
         }
-        needed.push((batch, aborted.skips_raw(&batch)));
+        needed.push((batch, state));
     }
     match covered.end > chunk.from {
         true => Ok((needed, covered)),

@@ -1,11 +1,14 @@
 //! Pages through random logs with gaps, disordered timestamps and short responses.
 
+use std::ops::Bound::Unbounded;
+
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::Value;
 
 use super::page::{Found, Order, Page, Span};
 use super::scan::{Chunk, Scanner};
+use super::transactions::Transactions;
 use klamm_client::search::{Filter, Search};
 use klamm_protocol::record::builder::BatchBuilder;
 use klamm_protocol::record::compression::Codec;
@@ -41,7 +44,8 @@ fn log(plan: &Plan) -> (Log, Vec<i64>) {
 fn read(logs: &[Log], order: Order, limit: usize, per_fetch: usize) -> Vec<Value> {
     let mut scanner = Scanner {
         order,
-        times: i64::MIN..=i64::MAX,
+        times: (Unbounded, Unbounded),
+        shows_aborted: false,
         filter: Filter::new([Search::Text("hIT".into())]),
         decoder: Default::default(),
         buffers: Default::default(),
@@ -65,7 +69,7 @@ fn read(logs: &[Log], order: Order, limit: usize, per_fetch: usize) -> Vec<Value
                 let chunk = Chunk {
                     from,
                     batches: batches.into(),
-                    aborted: Default::default(),
+                    transactions: Transactions::Stable(Default::default()),
                 };
                 let scan = scanner.scan(lane, &chunk, room, bar).unwrap();
                 results.push((scan.lane, scan.found));

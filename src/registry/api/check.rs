@@ -58,5 +58,7 @@ pub fn check(scene: &Scene, call: &Call) -> CallResult {
         "messages": verdict.reasons,
         "dryRun": true,
         "refusedImport": verdict.import,
+        "existingVersion": verdict.existing_version,
+        "warnings": verdict.warnings,
     }))
 }

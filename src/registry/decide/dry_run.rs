@@ -6,8 +6,9 @@ use std::collections::HashSet;
 use super::compatibility;
 use super::draft::Submission;
 use super::register::rehearse;
-use super::scene::Scene;
+use super::scene::{Decision, Scene};
 use crate::errors;
+use crate::model::content::Version;
 use crate::model::record::Record;
 use klamm_schema::limits::REFERENCES;
 use klamm_web::Error;
@@ -27,6 +28,10 @@ pub struct Verdict {
     pub reasons: Vec<String>,
     /// The position of the import that the reasons are about.
     pub import: Option<usize>,
+    /// The version that already has this schema.
+    pub existing_version: Option<i32>,
+    /// Accepted differences from the latest version that can break consumers.
+    pub warnings: Vec<String>,
 }
 
 /// Registers the imports in a copy of the state, and then the schema. With a `number`, the schema is only
@@ -58,7 +63,11 @@ pub fn dry_run(
             Err(error) => {
                 let reasons = reasons_for(&changed, &import.subject, &import.sent, error)?;
                 let import = Some(position);
-                return Ok(Verdict { reasons, import });
+                return Ok(Verdict {
+                    reasons,
+                    import,
+                    ..Verdict::default()
+                });
             }
         };
         for record in &records {
@@ -80,13 +89,38 @@ pub fn dry_run(
         needs_thread: Cell::new(false),
         ..*scene
     };
-    let outcome = match number {
-        Some(_) => compatibility::test(&changed, name, sent, number),
-        None => rehearse(&changed, name, sent).map(|_| Vec::new()),
+    let refusal = |reasons| Verdict {
+        reasons,
+        ..Verdict::default()
     };
-    let reasons = outcome.or_else(|error| reasons_for(&changed, name, sent, error))?;
-    let import = None;
-    Ok(Verdict { reasons, import })
+    let outcome = match number {
+        Some(_) => compatibility::test(&changed, name, sent, number).map(refusal),
+        None => rehearse(&changed, name, sent).map(|it| acceptance(&changed, &it)),
+    };
+    outcome.or_else(|error| reasons_for(&changed, name, sent, error).map(refusal))
+}
+
+fn acceptance(scene: &Scene, decision: &Decision<Version>) -> Verdict {
+    let version = &decision.answer;
+    if decision.records.is_empty() {
+        return Verdict {
+            existing_version: Some(version.number),
+            ..Verdict::default()
+        };
+    }
+    let latest = scene.state.latest(&version.subject);
+    let risks = latest.and_then(|latest| {
+        let old = scene.parse_stored(latest).ok()?;
+        Some(scene.parse_stored(version).ok()?.risks(&old))
+    });
+    let warnings = risks.iter().flatten().map(|risk| {
+        let (problem, advice) = risk.explained("new", "old");
+        format!("{problem}. {advice}.")
+    });
+    Verdict {
+        warnings: warnings.collect(),
+        ..Verdict::default()
+    }
 }
 
 /// The reasons in a refusal. Other errors, such as a missing right, stay errors.

@@ -6,6 +6,8 @@
 
 use std::collections::HashMap;
 
+use super::decimal::Decimal;
+use super::logical::Logical;
 use super::types::{Enum, Field, Id, Kind, Record, Type, Types};
 use crate::description::Conflict;
 use crate::fault::listed;
@@ -13,11 +15,25 @@ use crate::limits::{CONFLICTS, SCHEMA_STEPS};
 
 /// The steps that are counted for a dependency between two pairs, which also takes memory.
 const STEPS_PER_LINK: usize = 40;
+const DECIMAL_MISMATCH: &str = "DECIMAL_MISMATCH";
 
 pub fn conflicts(reader: &Types, writer: &Types) -> Vec<Conflict> {
+    compare(reader, writer, false)
+}
+
+/// The decimals whose scale or precision differs. By Avro's specification they do not match, but Confluent's
+/// registry accepts them, so they are no conflicts.
+pub fn changed_decimals(reader: &Types, writer: &Types) -> Vec<Conflict> {
+    let mut found = compare(reader, writer, true);
+    found.retain(|it| it.kind == DECIMAL_MISMATCH);
+    found
+}
+
+fn compare(reader: &Types, writer: &Types, checks_decimals: bool) -> Vec<Conflict> {
     let mut graph = Graph {
         reader,
         writer,
+        checks_decimals,
         pairs: Vec::new(),
         known: HashMap::new(),
         steps: 0,
@@ -44,6 +60,7 @@ enum Reason<'a> {
     Type,
     Name,
     Size(usize, usize),
+    Decimal(Decimal, Decimal),
     Symbols(&'a Enum, &'a Enum),
     NoDefault(&'a Field),
     Ambiguous(&'a Field),
@@ -73,6 +90,7 @@ struct Pair<'a> {
 struct Graph<'a> {
     reader: &'a Types,
     writer: &'a Types,
+    checks_decimals: bool,
     pairs: Vec<Pair<'a>>,
     known: HashMap<(Id, Id), usize>,
     steps: usize,
@@ -116,6 +134,13 @@ impl<'a> Graph<'a> {
         } = self.pairs[at];
         if reader.kind.word() == writer.kind.word() && !self.names_match(reader, writer) {
             self.fail(at, Reason::Name);
+        }
+        if self.checks_decimals
+            && let (Some(Logical::Decimal(r)), Some(Logical::Decimal(w))) =
+                (reader.logical, writer.logical)
+            && (r.precision, r.scale) != (w.precision, w.scale)
+        {
+            self.fail(at, Reason::Decimal(r, w));
         }
         match (&reader.kind, &writer.kind) {
             (_, Kind::Union(union)) => {
@@ -234,6 +259,14 @@ impl<'a> Graph<'a> {
                 "FIXED_SIZE_MISMATCH",
                 format!("The size of {reader} at {place} is {read} in the {{reader}} schema and {written} in the {{writer}} schema"),
                 "Keep the size. For another size, add a field with another name and a default".into(),
+            ),
+            Reason::Decimal(read, written) => (
+                DECIMAL_MISMATCH,
+                format!("The decimal at {place} has precision {} and scale {} in the {{reader}} schema, but precision {} and scale {} in the {{writer}} schema", read.precision, read.scale, written.precision, written.scale),
+                match read.scale == written.scale {
+                    true => "By Avro's specification these types do not match, so some consumers reject the records".into(),
+                    false => "By Avro's specification these types do not match. Consumers reject the records, or read numbers that are wrong by a power of ten. Add a field with another name instead".into(),
+                },
             ),
             Reason::Symbols(read, written) => (
                 "MISSING_ENUM_SYMBOLS",

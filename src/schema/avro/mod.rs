@@ -66,6 +66,10 @@ impl Schema {
         compatibility::conflicts(&self.0, &writer.0)
     }
 
+    pub fn changed_decimals(&self, writer: &Self) -> Vec<Conflict> {
+        compatibility::changed_decimals(&self.0, &writer.0)
+    }
+
     pub fn encode(
         &self,
         json: &str,

@@ -10,6 +10,7 @@ use super::{Api, column};
 use crate::support::TestNode;
 use crate::support::cluster::Cluster;
 use crate::support::node::DEADLINE;
+use crate::support::waiting::eventually;
 
 const START: i64 = 1_700_000_000_000;
 
@@ -56,7 +57,7 @@ fn pages_are_in_the_order_of_time_across_partitions() {
     );
     assert_eq!(api.values("t", json!({ "order": "oldest" })), texts(0..300));
     let range = json!({ "since": START + 100, "until": START + 130, "limit": 20 });
-    assert_eq!(api.values("t", range), texts((100..=130).rev()));
+    assert_eq!(api.values("t", range), texts((100..130).rev()));
     assert_eq!(api.values("t", json!({ "since": START + 300 })), [""; 0]);
     let from = json!({ "order": "oldest", "partition": 1, "offset": 97 });
     assert_eq!(api.values("t", from), ["292", "295", "298"]);
@@ -431,6 +432,36 @@ fn aborted_and_open_transactions_are_shown_only_on_request() {
         api.values("t", json!({ "uncommitted": true })),
         ["open", "committed", "aborted"]
     );
+
+    // These transactions end behind the open one, where the broker names no aborted ones.
+    config.set("transactional.id", "y");
+    let other: ThreadedProducer<DefaultProducerContext> = config.create().unwrap();
+    other.init_transactions(DEADLINE).unwrap();
+    for commits in [false, true] {
+        other.begin_transaction().unwrap();
+        let record = BaseRecord::<(), _>::to("t").payload("later");
+        other.send(record).unwrap();
+        other.flush(DEADLINE).unwrap();
+        match commits {
+            true => other.commit_transaction(DEADLINE).unwrap(),
+            false => other.abort_transaction(DEADLINE).unwrap(),
+        }
+    }
+    eventually("the last marker", || {
+        (api.get("topics/t")["partitions"][0]["end"] == 9).then_some(())
+    });
+    api.produce("t", json!({ "value": text("plain") }));
+    let states = json!(["aborted", "committed", "open", "aborted", "committed", null]);
+    for order in ["oldest", "newest"] {
+        let mut page = api.read("t", json!({ "uncommitted": true, "order": order }));
+        assert_eq!(page.head["open_transactions"], json!([[0, 4]]));
+        page.messages.sort_by_key(|it| it["offset"].as_i64());
+        assert_eq!(column(&json!(page.messages), "transaction"), states);
+    }
+    for (offset, state) in [(0, "aborted"), (4, "open"), (5, "aborted")] {
+        let message = api.get(&format!("topics/t/messages/0/{offset}"));
+        assert_eq!(message["transaction"], state);
+    }
 }
 
 #[test]

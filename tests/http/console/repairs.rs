@@ -95,6 +95,19 @@ fn one_partition_is_reset_and_the_others_stay() {
 }
 
 #[test]
+fn reset_of_all_partitions_includes_those_without_an_offset() {
+    let (_node, at, api) = billing();
+    at.ok("topic alter orders --partitions 4");
+    at.ok_with("a\n", "produce orders -p 2");
+    for topic in [json!("orders"), json!(null)] {
+        let options = json!({ "topic": topic, "to": { "time": 0 } });
+        let preview = api.post("group/preview?name=billing", options);
+        assert_eq!(column(&preview, "current"), json!([1, 1, null, null]));
+        assert_eq!(column(&preview, "new"), json!([0, 0, 0, 0]));
+    }
+}
+
+#[test]
 fn reset_is_refused_if_the_group_has_moved_since_the_preview() {
     let (_node, at, api) = billing();
     let options = json!({ "to": { "shift": 1 } });

@@ -92,6 +92,7 @@ fn every_route_checks_rights() {
         ("GET", "topic-defaults", "", Hidden(r#""default":"7d""#)),
         ("GET", "topics/salaries", "", Refused),
         ("PUT", "topics/new/partitions", "2", Refused),
+        ("GET", "topics/new/growth?total=3", "", Refused),
         ("GET", "topics/new/settings", "", Refused),
         (
             "PUT",

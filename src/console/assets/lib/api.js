@@ -1,5 +1,6 @@
 // Calls to the node, and the login that they carry. All addresses are relative, so that a reverse proxy can add a prefix.
 
+import { NO_ANSWER, failure, send } from "./http.js";
 import { askedOtherTabs, authorization, dropLogin, keepLogin, ownLogin, session } from "./session.js";
 import { renewExpired, renewIfDue } from "./sign-on.js";
 
@@ -15,9 +16,6 @@ export async function logIn(login) {
 
 /** A tag for paths, which escapes the values. */
 export const path = (parts, ...values) => String.raw(parts, ...values.map(encodeURIComponent));
-
-const failure = (code, message) =>
-  Object.assign(new Error(message), { code, status: code > 999 ? Math.floor(code / 100) : code });
 
 /** Integers that a number cannot hold stay text. */
 const exactly = (_, value, context) =>
@@ -43,20 +41,6 @@ async function request(address, options = {}) {
   }
 }
 
-async function send(address, { method, body, signal, login }) {
-  const headers = { accept: "application/json", "content-type": "application/json", "x-klamm-console": "1" };
-  if (login) headers.authorization = login;
-  method ??= body === undefined ? "GET" : "POST";
-  const response = await fetch(address, { method, headers, body: JSON.stringify(body), signal }).catch((error) => {
-    throw signal?.aborted
-      ? error
-      : failure(0, "The node does not answer. Check that it runs and that you can reach it.");
-  });
-  if (response.ok) return response;
-  const error = await response.json().catch(() => ({}));
-  throw failure(error.error_code ?? response.status, error.message ?? `The answer was HTTP ${response.status}.`);
-}
-
 /** Calls the schema registry. */
 export async function registry(address, options) {
   const text = await (await request(address, options)).text();
@@ -78,13 +62,10 @@ export async function inPortions(address, names, size, signal) {
 /** Reads a page of messages, and passes each line of the answer to `onLine` as it arrives. */
 export async function readMessages(topic, query, signal, onLine) {
   const response = await request(path`console/api/topics/${topic}/read`, { body: query, signal });
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let [rest, isDone] = ["", false];
-  for (;;) {
-    const { value } = await reader.read().catch(() => ({}));
+  for await (const part of response.parts()) {
     signal.throwIfAborted();
-    if (value === undefined) break;
-    const lines = (rest + value).split("\n");
+    const lines = (rest + part).split("\n");
     rest = lines.pop();
     for (const line of lines.map((text) => JSON.parse(text, exactly))) {
       if (line.ends || line.messages) onLine(line);
@@ -92,5 +73,5 @@ export async function readMessages(topic, query, signal, onLine) {
       isDone = line.done;
     }
   }
-  if (!isDone) throw failure(0, "The connection to the node was lost.");
+  if (!isDone) throw failure(NO_ANSWER, "The connection to the node was lost.");
 }

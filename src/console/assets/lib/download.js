@@ -24,8 +24,9 @@ function field(name, datum) {
 const headersJson = (headers) =>
   `[${headers.map(([name, datum]) => `{"key":${JSON.stringify(name)},${field("value", datum)}}`)}]`;
 
-const jsonLine = (topic, { partition, offset, timestamp, key, value, headers }) =>
+const jsonLine = (topic, { partition, offset, timestamp, key, value, headers, transaction }, withState) =>
   `{"topic":"${topic}","partition":${partition},"offset":${offset},"timestamp":${timestamp},` +
+  (withState ? `"transaction":${JSON.stringify(transaction)},` : "") +
   `${field("key", key)},${field("value", value)},"headers":${headersJson(headers)}}`;
 
 /** What a spreadsheet reads as a number or a short date, and the numbers that it leaves as they are. */
@@ -44,8 +45,11 @@ function cell(text) {
   return `"${isRisky ? "'" : ""}${guarded.replaceAll('"', '""')}"`;
 }
 
+/** A whole value that is only a plain number. In a key, such digits are an id. */
+const isNumberText = ({ format, text }) => format === "text" && /^-?(0|[1-9]\d*)(\.\d+)?$/.test(text) && isAmount(text);
+
 function datumCell(datum) {
-  if (!datum) return "";
+  if (!datum || (isJson(datum) && datum.text === "null")) return "";
   if (datum.cut) throw new Error("a field is too large for a column; download without columns");
   if (datum.format === "hex") return cell(`0x${datum.text}`);
   if (!isJson(datum)) return cell(datum.text);
@@ -55,15 +59,17 @@ function datumCell(datum) {
 /** As in the list, a key or value without any of the chosen fields is given whole. */
 const cells = (datum, fields = []) => (fields.some(Boolean) ? fields : [datum, ...fields.slice(1)]).map(datumCell);
 
-function csvLine(topic, { partition, offset, timestamp, key, value, headers, fields }) {
-  const data = [key, value].flatMap((datum, at) => cells(datum, fields?.[at]));
-  return `${[cell(topic), partition, offset, utc(timestamp), ...data, cell(headersJson(headers))]}\r\n`;
+function csvLine(topic, { partition, offset, timestamp, key, value, headers, fields, transaction }, withState) {
+  const number = value && isNumberText(value) && { ...value, format: "json" };
+  const data = [key, number || value].flatMap((datum, at) => cells(datum, fields?.[at]));
+  const state = withState ? [transaction ?? ""] : [];
+  return `${[cell(topic), partition, offset, utc(timestamp), ...state, ...data, cell(headersJson(headers))]}\r\n`;
 }
 
-function csvStart([key, value]) {
+function csvStart([key, value], withState) {
   const names = [key.length ? key.map((it) => cell(`key: ${it}`)) : "key", value.length ? value.map(cell) : "value"];
   // Without the byte order mark, Excel does not read UTF-8.
-  return `\ufefftopic,partition,offset,timestamp,${names},headers\r\n`;
+  return `\ufefftopic,partition,offset,timestamp,${withState ? "transaction," : ""}${names},headers\r\n`;
 }
 
 const FORMATS = {
@@ -75,7 +81,9 @@ const FORMATS = {
 export async function downloadMessages(topic, query, format, signal, onCount) {
   const { type, start, line, between, end } = FORMATS[format];
   const columns = format === "csv" ? query.columns : undefined;
-  const parts = [start(columns)];
+  // Other queries return only committed messages.
+  const withState = query.uncommitted;
+  const parts = [start(columns, withState)];
   const offline = new Set();
   let cursor = query.cursor;
   let count = 0;
@@ -84,7 +92,7 @@ export async function downloadMessages(topic, query, format, signal, onCount) {
     await readMessages(topic, page, signal, (answer) => {
       if (answer.ends) return leftOut(answer, cursor).forEach((it) => offline.add(it));
       // The browser can move a blob to its disk, but not a string.
-      parts.push(new Blob(answer.messages.map((it) => (count++ ? between : "") + line(topic, it))));
+      parts.push(new Blob(answer.messages.map((it) => (count++ ? between : "") + line(topic, it, withState))));
       cursor = answer.cursor;
       onCount(count);
     });

@@ -44,8 +44,9 @@ class Feed {
   /** Partitions whose messages are not in the rows or the cursor, because they were offline. */
   missing = new Set();
 
-  constructor(topic, query, redraw) {
-    Object.assign(this, { topic, query, redraw });
+  /** `restart` replaces this feed with a new one. */
+  constructor(topic, query, redraw, restart) {
+    Object.assign(this, { topic, query, redraw, restart });
   }
 
   /** Appends the next page. */
@@ -73,6 +74,7 @@ class Feed {
             hasCursor: true,
             scanned,
             hasSchemas: this.hasSchemas || line.has_schemas,
+            hidesAborted: this.hidesAborted || line.hides_aborted,
             undecoded: this.undecoded ?? line.undecoded,
           });
         }
@@ -99,7 +101,8 @@ class Feed {
   async #page(part, signal) {
     const page = { rows: [] };
     await readMessages(this.topic, { ...this.query, ...part }, signal, (line) => {
-      page.ends ??= line.ends;
+      if (line.ends) page.head = line;
+      if (line.hides_aborted) this.hidesAborted = true;
       if (line.ends && part.cursor) leftOut(line, part.cursor).forEach((it) => this.missing.add(it));
       page.rows.push(...(line.messages ?? []));
       if (line.done && line.cursor.length) page.rows.push({ gap: line.cursor });
@@ -118,14 +121,25 @@ class Feed {
     for (; !signal.aborted; await pause(LIVE_PAUSE)) {
       if (!this.hasCursor) continue;
       try {
-        const { rows, ends } = await this.#page({ after: this.ends, limit: LIVE_PAGE }, signal);
-        Object.assign(this, { ends: { ...this.ends, ...ends }, liveError: undefined });
+        const { rows, head } = await this.#page({ after: this.ends, limit: LIVE_PAGE }, signal);
+        if (this.#isSupersededBy(head)) return this.restart();
+        const { held_back, open_transactions } = head;
+        this.head = { ...this.head, held_back, open_transactions };
+        Object.assign(this, { ends: { ...this.ends, ...head.ends }, liveError: undefined });
         if (rows.length) this.#prepend(rows);
       } catch (error) {
         if (!signal.aborted) this.liveError = error;
       }
       this.redraw();
     }
+  }
+
+  /** Whether the rows are wrong by now: the topic was created again, or a transaction of theirs may have ended. */
+  #isSupersededBy({ topic_id, open_transactions }) {
+    const stillOpen = new Set(open_transactions.map(String));
+    const hasEnded = this.head.open_transactions.some((it) => !stillOpen.has(String(it)));
+    const isUndecided = (row) => row.transaction === "open" || row.transaction === "unknown";
+    return topic_id !== this.head.topic_id || (hasEnded && this.rows.some(isUndecided));
   }
 
   #prepend(rows) {
@@ -137,7 +151,17 @@ class Feed {
 /** A new `round` reads everything again. */
 export function useFeed(topic, query, isLive, round) {
   const [, redraw] = useState();
-  const feed = useMemo(() => new Feed(topic, query, () => redraw({})), [topic, JSON.stringify(query), round]);
+  const [restarts, setRestarts] = useState(0);
+  const feed = useMemo(
+    () =>
+      new Feed(
+        topic,
+        query,
+        () => redraw({}),
+        () => setRestarts(restarts + 1),
+      ),
+    [topic, JSON.stringify(query), round, restarts],
+  );
   useEffect(() => {
     feed.read();
     return () => feed.stop();

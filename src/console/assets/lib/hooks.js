@@ -1,6 +1,10 @@
 // Loading data, running actions, and keyboard shortcuts.
 
+import { useDraft } from "./draft.js";
 import { useEffect, useRef, useState } from "./html.js";
+import { NO_ANSWER } from "./http.js";
+import { markOutdated } from "./outdated.js";
+import { aclChanges } from "./session.js";
 
 /** Waits for a time, and then until the page is visible. A hidden page costs the node nothing. */
 export async function pause(ms) {
@@ -10,7 +14,10 @@ export async function pause(ms) {
   }
 }
 
-/** Calls `load(signal)` when `inputs` change, and again after pauses of `every` milliseconds. */
+/**
+ * Calls `load(signal)` when `inputs` or the ACLs change, and again after pauses of `every` milliseconds. After a passing
+ * error it keeps the last data, and the frame marks that as old.
+ */
 export function useLoad(load, inputs, every) {
   const id = JSON.stringify(inputs);
   const [state, setState] = useState({});
@@ -21,40 +28,50 @@ export function useLoad(load, inputs, every) {
     (async () => {
       while (!signal.aborted) {
         const began = Date.now();
-        const result = await (async () => ({ data: await load(signal) }))().catch((error) => ({ error }));
+        const result = await (async () => ({ data: await load(signal), at: Date.now() }))().catch((error) => ({
+          error,
+        }));
         if (signal.aborted) return;
-        // After a passing error, the last data is still useful.
         const isPassing = result.error && ![403, 404].includes(result.error.status);
-        setState((old) => ({ id, data: isPassing && old.id === id ? old.data : undefined, ...result }));
+        setState((old) => ({ ...(isPassing && old.id === id && old), id, ...result }));
         if (!every || result.error?.status === 403) return;
         // Expensive calls are repeated less often.
-        await pause(Math.max(every, 10 * Math.min(Date.now() - began, 3000)));
+        await pause(result.error ? every : Math.max(every, 10 * Math.min(Date.now() - began, 3000)));
       }
     })();
     return () => control.abort();
-  }, [id, round]);
-  return { ...(state.id === id && state), reload: () => setRound((last) => last + 1) };
+  }, [id, round, aclChanges.use()]);
+  const { data, at, error } = state.id === id ? state : {};
+  const reload = () => setRound((last) => last + 1);
+  useEffect(() => (error && at ? markOutdated({ since: at, error, reload }) : undefined), [error, at]);
+  return { data, error, reload };
 }
 
-/** `run(work)` sets `busy` until the work is done, and keeps its error. */
+/** `run(work)` sets `busy` until the work is done, and keeps its error. It ignores further calls meanwhile. */
 export function useAction() {
   const [state, setState] = useState({});
+  // The state changes only when the component is drawn again.
+  const isRunning = useRef(false);
   async function run(work) {
-    if (state.busy) return;
+    if (isRunning.current) return;
+    isRunning.current = true;
     setState({ busy: true });
     try {
       await work();
       setState({});
     } catch (error) {
-      setState({ error });
+      const doubt = "It is unknown whether the request was carried out.";
+      setState({ error: error.code === NO_ANSWER ? new Error(`${error.message} ${doubt}`) : error });
+    } finally {
+      isRunning.current = false;
     }
   }
   return { ...state, run };
 }
 
-/** The values of a form. `bind(name)` returns the properties for an input. */
-export function useForm(initial) {
-  const [values, setValues] = useState(initial);
+/** The values of a form. `bind(name)` returns the properties for an input. With a `draft` name, they outlast a login. */
+export function useForm(initial, draft) {
+  const [values, setValues] = useDraft(initial, draft);
   const set = (changes) => setValues((old) => ({ ...old, ...changes }));
   const bind = (name) => ({ value: values[name] ?? "", onInput: (event) => set({ [name]: event.target.value }) });
   return { values, set, bind };

@@ -1,6 +1,6 @@
-// What a search for text finds, as a regular expression that both JavaScript and `klamm consume --grep` read.
+// What a search for text finds, as a regular expression that marks it on the screen.
 //
-// The node has the same rules in `messages/text.rs`.
+// The node has the same rules in `client/search/text.rs`.
 
 import { escapedForRegex } from "./shell.js";
 
@@ -12,7 +12,7 @@ const code = (character, digits) => character.charCodeAt(0).toString(16).padStar
 const escaped = (text, characters) => text.replace(characters, (it) => `\\u${code(it, 4)}`);
 
 /** Replaces `\u202e` and the like with the character. */
-export const unescaped = (text) =>
+const unescaped = (text) =>
   text.replace(/\\u(?!d[89a-f])([\da-f]{4})/gi, (_, digits) => String.fromCharCode(parseInt(digits, 16)));
 
 function spellings(text) {
@@ -47,35 +47,13 @@ function inAnyLayout(text, opening) {
 }
 
 /** It is meant for a search that ignores case. */
-export function textPattern(text) {
+function textPattern(text) {
   const patterns = spellings(text).flatMap((spelling) => {
     const layouts = ["", '"'].map((opening) => inAnyLayout(spelling, opening)).filter(Boolean);
     return layouts.length ? layouts : [literal(spelling)];
   });
   // With `\s+` at its start, a search takes quadratic time in a browser.
   return [...new Set(patterns)].map((it) => it.replace(/^\\s\+/, "\\s")).join("|");
-}
-
-/** Spells out the cases of the letters beyond ASCII, also of those that are escaped. */
-export const inAnyCase = (pattern) =>
-  pattern.replace(/\\\\u([\da-f]{4})|[^\0-\x7f]/g, (found, digits) => {
-    const letter = digits ? String.fromCharCode(parseInt(digits, 16)) : found;
-    const upper = letter.toUpperCase();
-    const cases = new Set(
-      [letter, upper, upper.toLowerCase(), upper === "Σ" ? "ς" : letter].filter((it) => it.length === 1),
-    );
-    if (cases.size === 1) return found;
-    return digits ? `\\\\u(${[...cases].map((it) => code(it, 4)).join("|")})` : `(${[...cases].join("|")})`;
-  });
-
-/** The numbers that a typed number or comparison may find. Undefined for other text. */
-export function numberPattern(text) {
-  const [, operator, whole, fraction = "", exponent] =
-    /^([<>]=?)?\s*(-?(?:0|[1-9]\d*))(?:\.(\d+))?(e[-+]?\d+)?$/i.exec(text) ?? [];
-  if (!whole) return undefined;
-  if (operator || exponent) return "[-+.eE\\d]+";
-  const digits = fraction.replace(/0+$/, "");
-  return `(${whole}${digits ? `\\.${digits}0*` : "(\\.0+)?"}|[-.\\d]+[eE][-+\\d]+)`;
 }
 
 /** Finds any of these texts. Undefined if there is none. */

@@ -20,7 +20,10 @@ const ANSWER_MS = 500;
 /** What the node says about the caller. Undefined at first, and null while a login is needed. */
 export const session = store(undefined);
 
-/** Why a login from a provider has ended, for the login page. */
+/** Counts the changes of ACLs since the page was opened. */
+export const aclChanges = store(0);
+
+/** Why a login has ended, for the login page. */
 export const ending = store(undefined);
 
 /** Whether `console.read.only` is set. The node then refuses all changes. */
@@ -37,6 +40,12 @@ export function ownLogin() {
 export const authorization = () => ownLogin()?.authorization;
 
 export const isSignedOn = () => ownLogin()?.renewAt !== undefined;
+
+export const hasPassword = () => Boolean(authorization()?.startsWith("Basic "));
+
+/** The value of the header `Authorization` for a password. */
+export const basic = (user, password) =>
+  `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${user}:${password}`)))}`;
 
 export function keepLogin(login) {
   ending.set(undefined);
@@ -58,9 +67,20 @@ export function keepRenewal(old, tokens) {
 /** Whether another tab has renewed this login, while this one slept or showed another page. */
 export const isOutdated = (login) => Number(localStorage.getItem(RENEWALS)) > login.renewals;
 
+let isHeld = false;
+
+/** Keeps the screen although the node rejects the login, until the returned function is called. */
+export function holdLogin() {
+  isHeld = true;
+  return () => (isHeld = false);
+}
+
+const WRONG_PASSWORD = "the node no longer accepts your password. It may have been changed, or your user deleted.";
+
 /** For a login that the node has rejected. */
 export function dropLogin(reason) {
-  if (reason && isSignedOn()) ending.set(new Error(`You must log in again: ${reason}`));
+  if (isHeld) return;
+  if (reason && ownLogin()) ending.set(new Error(`You must log in again: ${hasPassword() ? WRONG_PASSWORD : reason}`));
   sessionStorage.removeItem(KEY);
   session.set(null);
 }

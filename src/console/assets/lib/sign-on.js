@@ -1,5 +1,6 @@
 // Logs in at the company's identity provider, and renews that login. The node talks to the provider for this page.
 
+import { send } from "./http.js";
 import {
   askOtherTabs,
   dropLogin,
@@ -19,17 +20,10 @@ const PAUSE_MS = 5000;
 const SPENT_MS = 60_000;
 
 async function call(step) {
-  const headers = { accept: "application/json", "content-type": "application/json", "x-klamm-console": "1" };
   // The user may close the tab right after logging out.
   const keepalive = step?.step === "log_out";
-  const options = { method: step ? "POST" : "GET", headers, body: JSON.stringify(step), keepalive };
-  const response = await fetch("console/api/sign-on", options).catch(() => {
-    throw new Error("The node does not answer. Check that it runs and that you can reach it.");
-  });
-  const answer = await response.json().catch(() => ({}));
-  if (response.ok) return answer;
-  const error = new Error(answer.message ?? `The answer was HTTP ${response.status}.`);
-  throw Object.assign(error, { status: response.status });
+  const response = await send("console/api/sign-on", { body: step, keepalive });
+  return JSON.parse((await response.text()) || "{}");
 }
 
 function loginOf({ id_token, refresh_token, lifetime_ms }) {

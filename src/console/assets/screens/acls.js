@@ -5,11 +5,11 @@ import { matcher, plural, visible, words } from "../lib/format.js";
 import { useForm, useLoad } from "../lib/hooks.js";
 import { html } from "../lib/html.js";
 import { klamm } from "../lib/shell.js";
-import { Check, Field, FilterBox, Select } from "../ui/controls.js";
+import { Button, Check, Field, FilterBox, Select } from "../ui/controls.js";
 import { Ask, Opener } from "../ui/dialog.js";
 import { useObjection } from "../ui/objection.js";
 import { Card, Content, Page } from "../ui/page.js";
-import { Badge, Empty, Loaded } from "../ui/states.js";
+import { Badge, Empty, Loaded, Notice } from "../ui/states.js";
 import { Table } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
 
@@ -33,6 +33,21 @@ const shownName = (rule) => pattern(rule) + (hasPlainStar(rule) ? " (a whole nam
 const TYPED = /^(User|Group):/;
 /** As on the command line. A user whose name looks like a principal keeps its type. */
 const userOf = (rule) => rule.principal.replace(/^User:(?!User:|Group:)/, "");
+
+const shownUser = (rule) => (userOf(rule) === "*" ? "Everybody" : visible(userOf(rule)));
+const shownHost = (rule) => (rule.host === "*" ? "any address" : visible(rule.host));
+const shownResource = (rule) =>
+  rule.resource_type === "CLUSTER"
+    ? "the cluster"
+    : `${words(rule.resource_type).toLowerCase()} ${visible(shownName(rule))}`;
+/** Says everything in which two rules can differ. */
+const described = (rule) =>
+  `${words(rule.permission)} ${shownUser(rule)} ${words(rule.operation)} on ${shownResource(rule)} from ${shownHost(rule)}`;
+
+function addition(added, all) {
+  if (!added) return all === 1 ? "This rule already exists" : "These rules already exist";
+  return `Added ${plural(added, "rule")}${added < all ? `; ${all - added} already existed` : ""}`;
+}
 
 function commandOf(verb, rule, operations, yes) {
   const resource = { [TYPES[rule.resource_type][0]]: rule.resource_type === "CLUSTER" || pattern(rule) || "NAME" };
@@ -77,8 +92,8 @@ function Add({ reload, onClose }) {
   const rules = operations.map((operation) => ({ ...rule, operation }));
   const { yes, send, check } = useObjection(rules);
   async function action() {
-    const warnings = await send((yes) => api(`acls?yes=${yes}`, { body: rules }));
-    toast([`Added ${plural(operations.length, "rule")}`, ...warnings].join(". Warning: "));
+    const { added, warnings } = await send((yes) => api(`acls?yes=${yes}`, { body: rules }));
+    toast([addition(added, rules.length), ...warnings].join(". Warning: "));
     reload();
   }
   return html`<${Ask} title="New rule" verb="Add rule" disabled=${!operations.length} command=${commandOf(values.permission.toLowerCase(), rule, operations, yes)} insist=${check} action=${action} onClose=${onClose}>
@@ -106,32 +121,31 @@ function Remove({ rule, reload, onClose }) {
     toast("Removed the rule");
     reload();
   }
-  const resource =
-    rule.resource_type === "CLUSTER" ? "the cluster" : `${words(rule.resource_type).toLowerCase()} ${shownName(rule)}`;
   return html`<${Ask} title="Remove this rule?" verb="Remove rule" danger command=${!hasPlainStar(rule) && commandOf("remove", rule, [rule.operation], yes)} insist=${check} action=${action} onClose=${onClose}>
-    <p>${words(rule.permission)} <b>${visible(userOf(rule))}</b> the operation <b>${words(rule.operation)}</b> on <b>${visible(resource)}</b>.</p>
+    <p>${words(rule.permission)} <b>${shownUser(rule)}</b> the operation <b>${words(rule.operation)}</b> on <b>${shownResource(rule)}</b> from <b>${shownHost(rule)}</b>.</p>
   <//>`;
 }
 
-function Rules({ rules, filter, reload }) {
+function Rules({ rules, user, filter = "", reload }) {
   if (!rules.length)
     return html`<${Empty} icon="acls" title="No rules">Without rules only super users have rights, unless <code>allow.everyone.if.no.acl.found</code> is set.<//>`;
   const text = (it) => [it.principal, it.resource_type, shownName(it), it.operation, it.permission, it.host].join(" ");
   const matches = matcher(filter);
   const rows = rules
+    .filter((rule) => !user || [`User:${user}`, "User:*"].includes(rule.principal))
     .map((rule) => ({ rule, ...rule, text: text(rule) }))
     .filter((it) => matches(it.text))
     .sort((a, b) => (a.text < b.text ? -1 : 1));
   const remove = ({
     rule,
     text,
-  }) => html`<${Opener} changes key=${text} kind="quiet" icon="trash" label="Remove the rule"
+  }) => html`<${Opener} changes key=${text} kind="quiet" icon="trash" label="Remove the rule: ${described(rule)}"
     dialog=${(close) => html`<${Remove} rule=${rule} reload=${reload} onClose=${close} />`} />`;
   const columns = [
     {
       title: "User",
       by: userOf,
-      cell: (it) => html`<b class="clipped">${userOf(it) === "*" ? "Everybody" : visible(userOf(it))}</b>`,
+      cell: (it) => html`<b class="clipped">${shownUser(it)}</b>`,
     },
     {
       title: "Permission",
@@ -149,13 +163,13 @@ function Rules({ rules, filter, reload }) {
     },
     {
       title: "From",
-      extra: true,
       cell: (it) => (it.host === "*" ? html`<span class="muted">Any address</span>` : it.host),
     },
     session.get().may_administer && { title: "Actions", untitled: true, cell: remove },
   ];
   return html`<div class="toolbar"><${FilterBox} label="Filter rules" /></div>
-    ${rows.length ? html`<${Card}><${Table} label="Rules" columns=${columns} rows=${rows} /><//>` : html`<${Empty} icon="search" title="No rule matches">No rule contains “${filter}”.<//>`}`;
+    ${user && html`<${Notice} action=${html`<${Button} href="#/acls">Show all<//>`}>These are the rules for the user <b>${visible(user)}</b> and for everybody.<//>`}
+    ${rows.length ? html`<${Card}><${Table} label="Rules" stacks columns=${columns} rows=${rows} /><//>` : html`<${Empty} icon="search" title="No rule matches">${filter ? `No rule contains “${filter}”.` : "No rule names this user."}<//>`}`;
 }
 
 export function Acls({ query }) {
@@ -163,10 +177,10 @@ export function Acls({ query }) {
   const loaded = useLoad((signal) => api("acls", { signal }), []);
   const add = html`<${Opener} changes kind="primary" icon="plus" dialog=${(close) => html`<${Add} reload=${loaded.reload} onClose=${close} />`}>Add rule<//>`;
   return html`<${Page} title="ACLs" facts=${has_authorizer && loaded.data && plural(loaded.data.length, "rule")} actions=${has_authorizer && may_administer && add}>
-    <${Content} command=${klamm("acl list")}>
+    <${Content} command=${klamm("acl list", query.user ? [query.user] : [])}>
       ${
         has_authorizer
-          ? html`<${Loaded} from=${loaded}>${(rules) => html`<${Rules} rules=${rules} filter=${query.q} reload=${loaded.reload} />`}<//>`
+          ? html`<${Loaded} from=${loaded}>${(rules) => html`<${Rules} rules=${rules} user=${query.user} filter=${query.q} reload=${loaded.reload} />`}<//>`
           : html`<${Empty} icon="acls" title="Access control is off">
             Every client may do everything. <code>klamm serve --secure</code> starts a node with TLS, logins and rules.
           <//>`

@@ -11,7 +11,7 @@ import { Card, Content, Page } from "../ui/page.js";
 import { Empty, Failure, Loaded, Loading, Notice, State } from "../ui/states.js";
 import { numbers, Table } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
-import { withCode } from "./problems.js";
+import { withCode } from "../ui/text.js";
 
 const TYPING_PAUSE = 300;
 

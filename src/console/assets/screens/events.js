@@ -32,15 +32,16 @@ const COLUMNS = [
   },
   { title: "About", wrap: true, cell: (it) => visible(it.subjects) },
   { title: "Event", main: true, wrap: true, cell: (it) => visible(it.message) },
-  { title: "By", extra: true, wrap: true, cell: ({ by }) => by && `${visible(by.principal)} from ${by.address}` },
+  { title: "By", wrap: true, cell: ({ by }) => by && `${visible(by.principal)} from ${by.address}` },
 ];
 
-function List({ history, subjects }) {
+function List({ history, subjects, sees_all }) {
   const rows = history.events.map((it, at) => ({ ...it, subjects: subjects[at] })).reverse();
-  return html`${history.notes.map((note) => html`<${Notice} tone="warn">${note}<//>`)}
+  return html`${!sees_all && html`<${Notice}>Events about topics, groups and subjects that you may not describe are left out, including their deletions. Changes of configs need DESCRIBE_CONFIGS.<//>`}
+    ${history.notes.map((note) => html`<${Notice} tone="warn">${note}<//>`)}
     ${
       rows.length
-        ? html`<${Card}><div class="events"><${Table} label="Events" columns=${COLUMNS} rows=${rows} /></div><//>`
+        ? html`<${Card}><div class="events"><${Table} label="Events" stacks columns=${COLUMNS} rows=${rows} /></div><//>`
         : html`<${Empty} icon="events" title="No events">The nodes keep none that match and that you may see.<//>`
     }
     ${history.has_more && html`<p class="muted">There are older events. A filter, or the command below with --until, shows them.</p>`}`;

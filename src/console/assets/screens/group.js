@@ -12,7 +12,7 @@ import { Chart } from "../ui/chart.js";
 import { Button } from "../ui/controls.js";
 import { Ask, Opener } from "../ui/dialog.js";
 import { Card, Content, Figures, Page } from "../ui/page.js";
-import { Badge, Empty, Failure, Loaded, Notice } from "../ui/states.js";
+import { Badge, Empty, Loaded, Notice } from "../ui/states.js";
 import { Meter, Table, numbers } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
 import { DeadLetters } from "./dead-letters.js";
@@ -87,7 +87,7 @@ function Offsets({ group, reload }) {
     ${row && html`<${Skip} group=${group} row=${row} onDone=${reload} onClose=${() => setSkipped()} />`}`;
 }
 
-function Lag({ group, error, reload }) {
+function Lag({ group, reload }) {
   const { name, lag, oldest_unread } = group;
   const offline = sum(Object.values(group.offline));
   const stuck = Object.keys(group.stuck_ms).length;
@@ -107,7 +107,6 @@ function Lag({ group, error, reload }) {
       : ["Topics", count(Object.keys(group.topics).length)],
   ];
   return html`<${Content} command=${klamm("group describe", [onlyGroup(name)])}>
-    <${Failure} error=${error} />
     <${Problems} group=${name} />
     <${Figures} items=${figures} />
     <${Offsets} group=${group} reload=${reload} />
@@ -193,6 +192,6 @@ export function Group({ section, name, tab = "", query }) {
     html`<${GroupState} state=${group.state} /><span>${isShare ? "" : [`${group.type} protocol`, group.assignor].filter(Boolean).join(" · ")}</span>`;
   return html`<${Page} title=${name} parent=${[link([isShare ? "queues" : "groups"]), isShare ? "Share groups" : "Consumer groups"]} facts=${facts} tabs=${tabs}
     actions=${group && html`<${Delete} group=${group} section=${section} />`}>
-    ${group ? html`<${screen} group=${group} query=${query} error=${loaded.error} reload=${loaded.reload} />` : html`<${Content}><${Loaded} from=${loaded} /><//>`}
+    ${group ? html`<${screen} group=${group} query=${query} reload=${loaded.reload} />` : html`<${Content}><${Loaded} from=${loaded} /><//>`}
   <//>`;
 }

@@ -1,6 +1,6 @@
 // Lists of consumer groups and share groups, with their lag.
 
-import { api, inPortions } from "../lib/api.js";
+import { api, inPortions, session } from "../lib/api.js";
 import { count, duration, matcher, sum, visible, words } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html, useRef, useState } from "../lib/html.js";
@@ -41,9 +41,10 @@ function List({ groups, topic }) {
     .map((it) => ({ ...it, ...known.get(it.name) }))
     .filter((it) => !topic || Object.hasOwn(it.topics ?? {}, topic));
   if (!rows.length && !error) {
-    return data
-      ? html`<${Empty} icon="groups" title="No group reads this topic">A group appears when it joins or commits an offset.<//>`
-      : html`<${Loading} />`;
+    if (!data) return html`<${Loading} />`;
+    return mayMissGroups()
+      ? html`<${None} />`
+      : html`<${Empty} icon="groups" title="No group reads this topic">A group appears when it joins or commits an offset.<//>`;
   }
   const href = (it) => link([it.type === "share" ? "queues" : "groups", it.name]);
   const ofTopics = (values = {}) =>
@@ -67,10 +68,16 @@ function List({ groups, topic }) {
     numbers("Oldest unread", (it) => age(it)?.ms, duration, { extra: true, cell: (it) => ageText(age(it)) }),
     numbers("Lag", lag, count, { cell: (it) => lagText(lag(it), offline(it)) }),
   ];
-  return html`<${Failure} error=${error} /><${Card}><${Table} label="Groups" columns=${columns} rows=${rows} href=${href} onView=${onView} /><//>`;
+  return html`<${Failure} error=${!data && error} /><${Card}><${Table} label="Groups" columns=${columns} rows=${rows} href=${href} onView=${onView} /><//>
+    ${mayMissGroups() && html`<p class="muted">${LIMITED}</p>`}`;
 }
 
+/** With DESCRIBE on the cluster, all groups are listed. */
+const mayMissGroups = () => !session.get().may_describe_cluster;
+const LIMITED = "Only groups that you may describe are listed.";
+
 function None({ isShare }) {
+  if (mayMissGroups()) return html`<${Empty} icon="lock" title="No groups to show">${LIMITED}<//>`;
   return isShare
     ? html`<${Empty} icon="queues" title="No share groups">
         A share group uses a topic as a work queue, with retries and dead letters. Start a worker: <code>${klamm("consume", ["TOPIC"], { "share-group": "workers" })}</code>

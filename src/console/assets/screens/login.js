@@ -3,14 +3,13 @@
 import { logIn } from "../lib/api.js";
 import { submitting, useAction, useForm, useLoad } from "../lib/hooks.js";
 import { html, useEffect } from "../lib/html.js";
-import { ending } from "../lib/session.js";
+import { basic, ending } from "../lib/session.js";
 import { goToProvider, offered } from "../lib/sign-on.js";
 import { Button, Field, Segments } from "../ui/controls.js";
 import { Failure } from "../ui/states.js";
 
 function authorization({ kind, user = "", password = "", token = "" }) {
-  if (kind === "password")
-    return `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${user}:${password}`)))}`;
+  if (kind === "password") return basic(user, password);
   if (!/^[!-~]+$/.test(token.trim())) throw new Error("A token has only ASCII characters, and no spaces.");
   return `Bearer ${token.trim()}`;
 }

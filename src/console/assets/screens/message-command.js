@@ -2,10 +2,7 @@
 //
 // Where the command lacks a condition, it prints more messages rather than fewer.
 
-import { session } from "../lib/api.js";
-import { namesIn } from "../lib/fields.js";
 import { utc } from "../lib/format.js";
-import { inAnyCase, numberPattern, textPattern, unescaped } from "../lib/pattern.js";
 import { klamm } from "../lib/shell.js";
 import { searchesOf } from "./message-query.js";
 
@@ -13,57 +10,26 @@ const FIRST_PAGE = 50;
 
 const dataOf = (message) => [message.key, message.value].filter(Boolean);
 
-/** Each of these returns options of the command, and its differences. */
-function byText(text, { messages }) {
-  const pattern = textPattern(text);
-  const isDigits = /^(0x)?(\s*[\da-f]{2})+\s*$/i.test(text);
-  return {
-    grep: `(?i-u)${inAnyCase(pattern)}`,
-    differences: [
-      messages.some((it) => it.headers.length) && "does not search headers",
-      isDigits && messages.flatMap(dataOf).some((it) => it.format === "hex") && "does not search hexadecimal digits",
-      !text.includes('"') && pattern.includes("\\s*") && "also ignores spaces after commas outside of JSON",
-    ],
-  };
+/** The option and the value for a condition. Undefined if the command would split the value at another place. */
+function optionOf({ text, key, field, header }, { messages, decoders }) {
+  if (text) return ["text", text];
+  if (header) return header[0].includes("=") ? undefined : ["header", header.join("=")];
+  if (field) {
+    const [path, value] = field;
+    return /[=<>]|!$/.test(path) ? undefined : ["field", /^[<>]/.test(value) ? path + value : `${path}=${value}`];
+  }
+  // The command lacks the chosen decoder, but it finds the bytes of a key.
+  const digits = decoders[0] && messages[0]?.key.hex;
+  return ["key", digits ? `0x${digits}` : key];
 }
 
-function byKey(typed, { messages }) {
-  const key = messages[0]?.key;
-  const differences = [messages.some((it) => it.key.text !== key.text) && "finds only one spelling of this key"];
-  if (!key || key.cut || (key.schema && !key.problem)) return { key: unescaped(typed), differences };
-  const digits = key.format === "hex" ? key.text : key.hex;
-  if (digits === undefined) return { key: key.text, differences };
-  return {
-    grep: `(?-u)^${digits.replace(/../g, "\\x$&")}$`,
-    differences: [...differences, "also finds values with the bytes of this key"],
-  };
-}
-
-function byField([path, value]) {
-  const name = namesIn(path)?.at(-1);
-  const group = (text) => textPattern(text).replace(/.*\|.*/s, "($&)");
-  const wanted = numberPattern(value) ?? group(value);
-  return {
-    grep: name ? `(?s-u)"${group(name)}"\\s*:\\s*(\\[.*)?"?${wanted}"?\\s*[,}\\]]` : `(?-u)${wanted}`,
-    differences: [
-      "cannot follow a path, so it also finds this value in other places",
-      numberPattern(value) && /[<>e]/i.test(value) && "finds any number",
-    ],
-  };
-}
-
-function selection(searches, list) {
-  const chosen = { differences: [] };
-  for (const [at, { text, key, field, header }] of searches.entries()) {
-    if (header) {
-      chosen.print = "headers";
-      chosen.differences.push("cannot select by header");
-      continue;
-    }
-    const { differences, ...option } = text ? byText(text, list) : key ? byKey(key, list) : byField(field);
-    const isTaken = Object.keys(option).some((name) => name in chosen);
-    if (!isTaken) Object.assign(chosen, option);
-    chosen.differences.push(...(isTaken ? [`ignores condition ${at + 1}`] : differences));
+/** The command has the same matcher as the console. It takes only one key. */
+function selection(query, messages) {
+  const chosen = { key: [], header: [], text: [], field: [], differences: [] };
+  for (const [at, search] of searchesOf(query).entries()) {
+    const [name, value] = optionOf(search, { messages, decoders: query.decoders }) ?? [];
+    if (!name || (name === "key" && chosen.key.length)) chosen.differences.push(`ignores condition ${at + 1}`);
+    else chosen[name].push(value);
   }
   return chosen;
 }
@@ -89,8 +55,7 @@ function position(query, { messages, partitions, isLive, isComplete }) {
     offset,
     "from-beginning": offset === undefined && since === undefined,
     since: since !== undefined && offset === undefined && time(since),
-    // The screen includes this time, and the command does not.
-    until: until !== undefined && time(until + 1),
+    until: until !== undefined && time(until),
     "exit-at-end": until === undefined && !isLive,
     differences: [
       offset !== undefined && since !== undefined && "ignores Since",
@@ -106,18 +71,14 @@ export function commandFor(topic, feed, offline, isLive) {
   const chosen = topic.partitions.filter((it) => query.partition === undefined || it.partition === query.partition);
   const partitions = chosen.filter((it) => !offline.includes(it.partition));
   const list = { messages, partitions, isLive, isComplete: !feed.cursor.length };
-  const { differences: ofSelection, ...selected } = selection(searchesOf(query), list);
+  const { differences: ofSelection, ...selected } = selection(query, messages);
   const { differences: ofPosition, ...placed } = position(query, list);
   const namesPartitions = partitions.length < topic.partitions.length;
-  // A search compares decoded text, also in the messages that it has not reached yet.
-  const mayHaveSchemas =
-    Boolean(selected.grep || selected.key) &&
-    (feed.hasSchemas || (!list.isComplete && session.get().has_registry && !feed.undecoded));
   const text = klamm("consume", [topic.name], {
     partition: (namesPartitions && ranges(partitions.map((it) => it.partition))) || query.partition,
     ...selected,
     ...placed,
-    decode: mayHaveSchemas || messages.flatMap(dataOf).some((it) => it.schema && !it.problem),
+    decode: messages.flatMap(dataOf).some((it) => it.schema && !it.problem),
     "isolation-level": query.uncommitted && "read-uncommitted",
   });
   const differences = [

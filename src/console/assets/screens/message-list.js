@@ -10,6 +10,7 @@ import { Preview } from "../ui/code.js";
 import { Button } from "../ui/controls.js";
 import { Failure, Notice } from "../ui/states.js";
 import { Meter, isRowClick } from "../ui/table.js";
+import { TransactionBadge } from "../ui/transaction.js";
 
 /** The key or the value: whole, or its chosen fields. A message without any of these fields is shown whole. */
 function Cells({ datum, fields = [], kind, found }) {
@@ -30,12 +31,12 @@ function Headings({ title, paths, kind }) {
 
 /** A live list is drawn twice a second, so rows that stay the same are skipped. */
 class Row extends Component {
-  shouldComponentUpdate({ message, isOpen }) {
-    return message !== this.props.message || isOpen !== this.props.isOpen;
+  shouldComponentUpdate(next) {
+    return ["message", "isOpen", "showsZone"].some((name) => next[name] !== this.props[name]);
   }
 
-  render({ topic, message, found, isOpen }) {
-    const { partition, offset, timestamp, key, value, fields } = message;
+  render({ topic, message, found, isOpen, showsZone, showsState }) {
+    const { partition, offset, timestamp, key, value, fields, transaction } = message;
     const [date, time] = localTime(timestamp).split(" ");
     const open = () => this.props.onOpen(idOf(message));
     function onLink(event) {
@@ -46,7 +47,9 @@ class Row extends Component {
     return html`<tr class=${classes("linked", isOpen && "selected", message.isNew && "new")} onClick=${(event) => isRowClick(event) && open()}>
       <td class="time" title=${utc(timestamp)}>
         <a href=${messageLink(topic, partition, offset)} onClick=${onLink}><span class="date">${date} </span>${time}</a>
+        ${showsZone && html` <span class="muted">${zone(timestamp)}</span>`}
       </td>
+      ${showsState && html`<td><${TransactionBadge} state=${transaction} /></td>`}
       <td class="number place">${partition}</td>
       <td class="number place">${offset}</td>
       <${Cells} datum=${key} fields=${fields?.[0]} kind="key" found=${found} />
@@ -58,20 +61,24 @@ class Row extends Component {
 function Gap({ row, feed }) {
   const { busy, error, run } = useAction();
   const [key, value] = feed.query.columns.map((paths) => paths.length || 1);
-  return html`<tr class="left-out"><td colspan=${3 + key + value}>
+  return html`<tr class="left-out"><td colspan=${(feed.query.uncommitted ? 4 : 3) + key + value}>
     ${error?.message ?? `Up to ${plural(offsetsIn(row.gap), "more message")} arrived here.`}${" "}
     <button type="button" class="plain" disabled=${busy} onClick=${() => run(() => feed.fill(row))}>Show them</button>
   </td></tr>`;
 }
 
 export function MessageTable({ feed, found, open, onOpen }) {
+  // Summer and winter time can be in one list. Then each row has its own offset from UTC.
+  const zones = new Set(feed.rows.map((row) => zone(row.timestamp)).filter(Boolean));
+  const showsState = feed.query.uncommitted;
   const line = (row) =>
     row.gap
       ? html`<${Gap} key=${idOf(row)} row=${row} feed=${feed} />`
-      : html`<${Row} key=${idOf(row)} topic=${feed.topic} message=${row} found=${found} isOpen=${idOf(row) === open} onOpen=${onOpen} />`;
+      : html`<${Row} key=${idOf(row)} topic=${feed.topic} message=${row} found=${found} isOpen=${idOf(row) === open} showsZone=${zones.size > 1} showsState=${showsState} onOpen=${onOpen} />`;
   return html`<table class="messages" aria-label="Messages">
     <thead><tr>
-      <th scope="col">Time <span class="muted">${zone(Date.now())}</span></th>
+      <th scope="col">Time <span class="muted">${zones.size === 1 && [...zones][0]}</span></th>
+      ${showsState && html`<th scope="col">Transaction</th>`}
       <th scope="col" class="number place">Partition</th>
       <th scope="col" class="number place">Offset</th>
       <${Headings} title="Key" paths=${feed.query.columns[0]} kind="key" />

@@ -1,6 +1,6 @@
 // The controls that choose which messages are shown.
 
-import { fromInput, toInput } from "../lib/format.js";
+import { fromInput, toInput, zone } from "../lib/format.js";
 import { submitting, useForm } from "../lib/hooks.js";
 import { html, useLayoutEffect, useState } from "../lib/html.js";
 import { setQuery } from "../lib/route.js";
@@ -50,6 +50,25 @@ function Finder({ condition, at, onChange, onRemove }) {
   </div>`;
 }
 
+/** The browser reports every typed digit as a change, so the time is applied only on Enter or on leaving the field. */
+function TimeInput({ label, time, onApply }) {
+  const [typed, setTyped] = useState(toInput(time));
+  useLayoutEffect(() => setTyped(toInput(time)), [time]);
+  function apply({ target }) {
+    if (target.validity.valid && fromInput(target.value) !== fromInput(toInput(time))) onApply(fromInput(target.value));
+  }
+  function onKeyDown(event) {
+    if (event.key !== "Enter") return;
+    event.preventDefault();
+    if (event.target.reportValidity()) apply(event);
+  }
+  return html`<label class="inline">${label}
+    <input type="datetime-local" step="1" min="1970-01-01T00:00" max="9999-12-31T00:00" value=${typed}
+      onInput=${(event) => setTyped(event.target.value)} onBlur=${apply} onKeyDown=${onKeyDown} />
+    <span class="muted">${zone(Date.parse(typed))}</span>
+  </label>`;
+}
+
 export function Toolbar({ topic, view, onSubmit }) {
   const { offset = "", from = "" } = view;
   const applied = { conditions: conditionsOf(view), offset };
@@ -71,9 +90,8 @@ export function Toolbar({ topic, view, onSubmit }) {
     apply();
     onSubmit();
   }
-  const timeInput = (key, label) => html`<label class="inline">${label}
-    <input type="datetime-local" step="1" value=${toInput(view[key])} onChange=${(event) => apply({ [key]: fromInput(event.target.value), live: "" })} />
-  </label>`;
+  const timeInput = (key, label) =>
+    html`<${TimeInput} label=${label} time=${view[key]} onApply=${(time) => apply({ [key]: time, live: "" })} />`;
   function onStart({ target: { value } }) {
     const since =
       value === "time"
@@ -104,7 +122,7 @@ export function Toolbar({ topic, view, onSubmit }) {
     ${
       isOpen &&
       html`<div class="toolbar">
-      ${timeInput("since", "Since")}${timeInput("until", "Until")}
+      ${timeInput("since", "Since")}${timeInput("until", "Until (excluded)")}
       <${Check} checked=${view.uncommitted} onChange=${(is) => apply({ uncommitted: is && "1" })}>Include open and aborted transactions<//>
     </div>`
     }

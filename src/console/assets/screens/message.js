@@ -3,13 +3,14 @@
 import { api, path } from "../lib/api.js";
 import { count, size, utc, visible, zonedTime } from "../lib/format.js";
 import { useKeys, useLoad } from "../lib/hooks.js";
-import { html, useState } from "../lib/html.js";
+import { html, useEffect, useState } from "../lib/html.js";
 import { isJson, readable } from "../lib/json.js";
 import { link, messageLink } from "../lib/route.js";
 import { readOnly } from "../lib/session.js";
 import { Datum, Preview } from "../ui/code.js";
 import { Button, Copy } from "../ui/controls.js";
 import { Badge, Loaded, Notice } from "../ui/states.js";
+import { TransactionBadge, TransactionNotice } from "../ui/transaction.js";
 import { DECODERS, decodersOf, lookOf } from "./message-query.js";
 
 const FORMATS = {
@@ -79,7 +80,7 @@ function deliveryTime(name, datum) {
 }
 
 function Body({ topic, message, view, found }) {
-  const { timestamp, key, value, headers, transactional, compression } = message;
+  const { timestamp, key, value, headers, transaction, compression } = message;
   const origin = ["topic", "partition", "offset"].map((name) => letterHeader(message, name));
   const sameKey =
     key &&
@@ -89,10 +90,12 @@ function Body({ topic, message, view, found }) {
       ...lookOf(view),
     });
   return html`
+    <${TransactionNotice} state=${transaction} />
     <dl class="pairs">
       <dt>Partition</dt><dd>${message.partition}</dd>
       <dt>Time</dt><dd title=${utc(timestamp)}>${zonedTime(timestamp, 23)} <span class="muted extra">${timestamp}</span></dd>
-      ${(transactional || compression) && html`<dt>Batch</dt><dd>${[compression, transactional && "transactional"].filter(Boolean).join(", ")}</dd>`}
+      ${transaction && html`<dt>Transaction</dt><dd><${TransactionBadge} state=${transaction} /></dd>`}
+      ${compression && html`<dt>Compression</dt><dd>${compression}</dd>`}
       ${origin.every(Boolean) && html`<dt>Dead letter of</dt><dd><a href=${messageLink(...origin)}>${origin[0]}, partition ${origin[1]}, offset ${origin[2]}</a></dd>`}
     </dl>
     <${Part} title="Key" datum=${key} found=${found} action=${key?.text && html`<${Button} kind="quiet" icon="search" label="Find all with this key" href=${sameKey} />`} />
@@ -108,11 +111,15 @@ function Body({ topic, message, view, found }) {
     }`;
 }
 
-export function Message({ topic, view, found, onClose }) {
+/** `state` is that of the message's transaction in the list. When it changes, the message is loaded again. */
+export function Message({ topic, view, state, found, onClose }) {
   const id = view.message;
   const [partition, offset] = id.split(":");
   const decoders = decodersOf(view);
   const loaded = useLoad((signal) => wholeMessage(topic.name, { partition, offset }, decoders, signal), [id, decoders]);
+  useEffect(() => {
+    if (state && loaded.data && state !== loaded.data.transaction) loaded.reload();
+  }, [state]);
   const message = loaded.data;
   useKeys({ Escape: onClose });
   const mayRepeat = message && !topic.internal && (topic.rights.includes("WRITE") || letterHeader(message, "topic"));

@@ -1,10 +1,10 @@
 // The messages of a topic: browsing, finding and following them.
 
-import { useFeed } from "../lib/feed.js";
+import { idOf, useFeed } from "../lib/feed.js";
 import { namesIn } from "../lib/fields.js";
 import { plural, visible } from "../lib/format.js";
 import { useKeys } from "../lib/hooks.js";
-import { classes, html, useMemo, useState } from "../lib/html.js";
+import { classes, html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
 import { highlighter } from "../lib/pattern.js";
 import { link, setQuery } from "../lib/route.js";
 import { CommandWithCaveat } from "../ui/caveat.js";
@@ -32,7 +32,7 @@ function partitionsAre(numbers, verbs = ["is", "are"]) {
   return numbers.length === 1 ? `Partition ${names} ${verbs[0]}` : `Partitions ${names} ${verbs[1]}`;
 }
 
-function Nothing({ topic, view, feed: { query, head, missing }, isLive }) {
+function Nothing({ topic, view, feed: { query, head, missing, hidesAborted }, isLive }) {
   if (missing.size) {
     const title =
       missing.size === head.partitions.length ? "The messages cannot be read now" : "Nothing in the other partitions";
@@ -50,6 +50,12 @@ function Nothing({ topic, view, feed: { query, head, missing }, isLive }) {
     const action = html`<${Button} href=${link(["topics", topic.name], lookOf(view))}>Show all messages<//>`;
     return html`<${Empty} icon="search" title="No message matches" action=${action}>Try another text, time range or partition.<//>`;
   }
+  if (head.held_back > 0 || hidesAborted) {
+    return html`<${Empty} icon="topics" title="No committed messages">Consumers with read_committed get nothing from this topic yet.<//>`;
+  }
+  if (head.total > 0) {
+    return html`<${Empty} icon="topics" title="No messages">The topic’s count is that of its offsets. These belong to transaction markers, or to messages that compaction has removed.<//>`;
+  }
   const produce =
     topic.rights.includes("WRITE") &&
     html`<${Button} icon="send" href=${link(["topics", topic.name, "produce"])}>Produce a message<//>`;
@@ -57,7 +63,12 @@ function Nothing({ topic, view, feed: { query, head, missing }, isLive }) {
 }
 
 /** What the list cannot show. */
-function Omissions({ topic, feed: { query, head, liveError, missing, undecoded }, offline, isLive, onReadAgain }) {
+function Omissions({ topic, feed, offline, isLive, onReadAgain }) {
+  const { query, head, liveError, missing, undecoded, hidesAborted } = feed;
+  const hidden = [
+    hidesAborted && "Messages of aborted transactions are hidden.",
+    head?.held_back > 0 && `An open transaction holds back up to ${plural(head.held_back, "message")}.`,
+  ].filter(Boolean);
   const earlier = [...missing].filter((it) => !offline.includes(it));
   const details = html`<${Button} href=${link(["topics", topic.name, "partitions"])}>Show the partitions<//>`;
   const again = html`<${Button} onClick=${onReadAgain}>Read again<//>`;
@@ -71,14 +82,14 @@ function Omissions({ topic, feed: { query, head, liveError, missing, undecoded }
     }
     ${earlier.length > 0 && html`<${Notice} tone="warn" action=${again}>${partitionsAre(earlier, ["was", "were"])} offline when this list was read, so it may be incomplete.<//>`}
     ${query.search && undecoded && html`<${Notice} tone="warn"><b>Messages with a schema were searched without decoding.</b> ${undecoded}<//>`}
-    ${head?.held_back > 0 && html`<${Notice} action=${include}>An open transaction holds back up to ${plural(head.held_back, "message")}.<//>`}
+    ${hidden.length > 0 && html`<${Notice} action=${include}>${hidden.join(" ")}<//>`}
     ${isLive && liveError && html`<${Notice} tone="warn">The live view is interrupted, and will catch up. ${liveError.message}<//>`}`;
 }
 
 export function Messages({ topic, query: view }) {
   const [round, setRound] = useState(0);
   const isLive = Boolean(view.live) && isNewestFirst(view);
-  const feed = useFeed(topic.name, forNode(view), isLive, round);
+  const feed = useFeed(topic.name, forNode(view), isLive, [round, topic.id, topic.rights.includes("READ")].join());
   useKeys({ l: () => toggleLive(view) });
   const found = useMemo(() => highlighter(searchesOf(feed.query).map((it) => it.text ?? it.field?.[1])), [feed]);
   const offline = offlineIn(topic, feed);
@@ -88,6 +99,12 @@ export function Messages({ topic, query: view }) {
     document.querySelector("tr.selected a")?.focus();
     open("");
   }
+  // In a topic that was created again, the same offset is another message.
+  const topicId = useRef(topic.id);
+  useEffect(() => {
+    if (topicId.current !== topic.id && view.message) open("");
+    topicId.current = topic.id;
+  }, [topic.id]);
   if (feed.error?.status === 403) return html`<div class="content"><${Loaded} from=${feed} /></div>`;
   return html`
     <${Toolbar} topic=${topic} view=${view} onSubmit=${readAgain} />
@@ -108,7 +125,7 @@ export function Messages({ topic, query: view }) {
           <${More} feed=${feed} />
         </div>
       </div>
-      ${view.message && html`<${Message} topic=${topic} view=${view} found=${found} onClose=${close} />`}
+      ${view.message && html`<${Message} topic=${topic} view=${view} state=${feed.rows.find((it) => idOf(it) === view.message)?.transaction} found=${found} onClose=${close} />`}
     </div>
     <${CommandWithCaveat} ...${commandFor(topic, feed, offline, isLive)} />`;
 }

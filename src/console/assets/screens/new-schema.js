@@ -36,9 +36,21 @@ function reasons(messages = []) {
   return explained.length ? explained : messages;
 }
 
-function Verdict({ is_compatible, messages }) {
-  if (is_compatible) return html`<${Notice} tone="good"><b>Compatible.</b> The subject accepts this schema.<//>`;
-  return html`<${Notice} tone="bad"><b>Not compatible.</b><ul class="findings">${reasons(messages).map((it) => html`<li>${it}</li>`)}</ul><//>`;
+/** Errors that are not about compatibility have other messages. */
+const isConflict = (message) => /^\{|incompatible/.test(message);
+
+function Verdict({ is_compatible, messages, existingVersion, warnings }) {
+  const list = (items) => html`<ul class="findings">${items.map((it) => html`<li>${it}</li>`)}</ul>`;
+  if (!is_compatible) {
+    const isInvalid = messages[0].startsWith("Invalid schema");
+    const title = messages.some(isConflict) ? "Not compatible." : isInvalid ? "Not a valid schema." : "Not accepted.";
+    return html`<${Notice} tone="bad"><b>${title}</b>${list(reasons(messages))}<//>`;
+  }
+  if (existingVersion)
+    return html`<${Notice}><b>This is already version ${existingVersion}.</b> Registering it again changes nothing.<//>`;
+  if (warnings.length)
+    return html`<${Notice} tone="warn"><b>The subject accepts this schema, but it can break consumers.</b>${list(warnings)}<//>`;
+  return html`<${Notice} tone="good"><b>Compatible.</b> The subject accepts this schema.<//>`;
 }
 
 /** The command gets the text of the form, so that it works without a file. */
@@ -51,24 +63,32 @@ function commandOf(verb, { subject, schema, schemaType }, reference) {
 }
 
 function Form({ latest }) {
-  const { values, bind } = useForm({
-    subject: latest?.subject ?? "",
-    schemaType: latest?.schemaType ?? "AVRO",
-    schema: latest ? readable(latest) : "",
-    references: referenceLines(latest ?? {}).join("\n"),
-  });
+  const { values, bind } = useForm(
+    {
+      subject: latest?.subject ?? "",
+      schemaType: latest?.schemaType ?? "AVRO",
+      schema: latest ? readable(latest) : "",
+      references: referenceLines(latest ?? {}).join("\n"),
+    },
+    "schema",
+  );
   const [checked, setChecked] = useState({});
   const { busy, error, run } = useAction();
-  const { subject, schema, schemaType } = values;
+  const { schema, schemaType } = values;
+  // With a space at its end, a subject would look like another one, and escape that one's compatibility check.
+  const subject = latest?.subject ?? values.subject.trim();
+  const verdict = checked.values === values && checked.verdict;
+  const isWarned = verdict?.warnings?.length > 0;
   const lines = values.references
     .split("\n")
     .map((it) => it.trim())
     .filter(Boolean);
   const post = (address) => registry(address, { body: { schema, schemaType, references: references(lines) } });
+  /** Returns whether to register the schema now. A warning must have been on the screen before. */
   async function check() {
-    const verdict = await post(path`compatibility/subjects/${subject}/versions?verbose=true&dryRun=true`);
-    setChecked({ values, verdict });
-    return verdict.is_compatible;
+    const answer = await post(path`compatibility/subjects/${subject}/versions?verbose=true&dryRun=true`);
+    setChecked({ values, verdict: answer });
+    return answer.is_compatible && !answer.existingVersion && (isWarned || !answer.warnings.length);
   }
   async function register() {
     // The check explains a refusal better. It needs another right, so the registration decides if it fails.
@@ -77,16 +97,15 @@ function Form({ latest }) {
     toast(`Registered with id ${id}`);
     go(link(["schemas", subject]));
   }
-  const verdict = checked.values === values && checked.verdict;
   const buttons = useRef();
   useEffect(() => {
     if (verdict) buttons.current.scrollIntoView({ block: "nearest" });
   }, [verdict]);
-  return html`<${Content} narrow command=${commandOf(verdict && !busy ? "check" : "register", values, lines)}>
+  return html`<${Content} narrow command=${commandOf(verdict && !busy ? "check" : "register", { ...values, subject }, lines)}>
     <form class="stack" onSubmit=${submitting(() => run(register))}>
       <${Card} padded>
         <div class="columns">
-          <${Field} label="Subject" required readonly=${Boolean(latest)} placeholder="orders-value" hint="Usually the topic’s name with -value or -key." ...${bind("subject")} />
+          <${Field} label="Subject" required pattern=".*\\S.*" readonly=${Boolean(latest)} placeholder="orders-value" hint="Usually the topic’s name with -value or -key." ...${bind("subject")} />
           <${Field} label="Type" control=${Select} options=${Object.entries(TYPES)} ...${bind("schemaType")} />
         </div>
         <${Field} label="Schema" as="textarea" required rows="16" placeholder=${EXAMPLES[schemaType]} ...${bind("schema")} />
@@ -96,7 +115,7 @@ function Form({ latest }) {
       <${Failure} error=${error} />
       ${verdict && html`<${Verdict} ...${verdict} />`}
       <div class="actions" ref=${buttons}>
-        <${Button} type="submit" kind="primary" busy=${busy} disabled=${readOnly()}>Register<//>
+        <${Button} type="submit" kind="primary" busy=${busy} disabled=${readOnly()}>${isWarned ? "Register anyway" : "Register"}<//>
         <${Button} onClick=${(event) => event.target.form.reportValidity() && run(check)}>Check compatibility<//>
       </div>
     </form>

@@ -14,13 +14,13 @@ import { toast } from "../ui/toast.js";
 import { COMMON, Setting, UnitQuestions, withoutUnit } from "./settings.js";
 
 function Form({ query }) {
-  const { values, bind } = useForm({ name: query.name ?? "" });
+  const { values, bind } = useForm({ name: query.name ?? "" }, "topic");
   // The default of min.insync.replicas depends on the number of replicas.
   const asked = /^[1-9]\d{0,3}$/.test(values.replicas) ? `?replicas=${values.replicas}` : "";
   const latest = useRef({ settings: [] });
   latest.current = useLoad((signal) => api(`topic-defaults${asked}`, { signal }), [asked]).data ?? latest.current;
   const defaults = latest.current;
-  const chosen = useForm({});
+  const chosen = useForm({}, "settings");
   const { busy, error, run } = useAction();
   const [isAsking, setAsking] = useState(false);
   useEffect(() => document.querySelector("main input").focus(), []);

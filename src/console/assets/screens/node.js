@@ -109,6 +109,19 @@ function Connections({ node, query }) {
 
 const SOURCES = { node: "set for this node", cluster: "set for all nodes", start: "set at the start" };
 
+/** The console does not show these, so it names the commands. */
+function Elsewhere() {
+  const commands = [
+    ["Show the quotas", klamm("quota list")],
+    ["Set a quota", klamm("quota set", ["USER"], { produce: "10MB" })],
+    ["Show the defaults of all brokers", klamm("config describe", [], { "broker-defaults": true })],
+    ["Set a default", klamm("config alter", [], { "broker-defaults": true, config: "NAME=VALUE" })],
+  ];
+  return html`<${Card} title="Quotas and broker defaults" padded>
+    <dl class="pairs">${commands.map(([purpose, command]) => html`<dt>${purpose}</dt><dd><code>${command}</code></dd>`)}</dl>
+  <//>`;
+}
+
 function Configs({ node, query }) {
   const loaded = useLoad((signal) => api(path`nodes/${node.id}/configs`, { signal }), [node.id]);
   const isDefault = (it) => it.source === "default";
@@ -134,6 +147,7 @@ function Configs({ node, query }) {
     },
   ];
   return html`<${Content} command=${klamm("config describe", [], { broker: node.id, all: true })}>
+    <${Elsewhere} />
     <${Loaded} from=${loaded}>${(rows) => html`<${Filtered} label="Configs" columns=${columns} query=${query}
       rows=${rows.toSorted((a, b) => isDefault(a) - isDefault(b))} text=${(it) => `${it.name} ${it.meaning ?? ""}`} note="Changed ones come first." />`}<//>
   <//>`;

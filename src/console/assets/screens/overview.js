@@ -4,6 +4,7 @@ import { api, session } from "../lib/api.js";
 import { count, duration, sentence, size, sum } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html } from "../lib/html.js";
+import { useIsNodeSilent } from "../lib/outdated.js";
 import { readOnly } from "../lib/session.js";
 import { klamm } from "../lib/shell.js";
 import { Button } from "../ui/controls.js";
@@ -11,15 +12,22 @@ import { Disks, TONES, nodeLink, stateOf } from "../ui/nodes.js";
 import { Card, Content, Figures, Page } from "../ui/page.js";
 import { Empty, Failure, Loading, Notice } from "../ui/states.js";
 import { Table, numbers } from "../ui/table.js";
+import { withCode } from "../ui/text.js";
 import { Throughput } from "../ui/throughput.js";
-import { Problems, withCode } from "./problems.js";
+import { Problems } from "./problems.js";
 
 const findings = (all) => html`<ul class="findings">
   ${all.map((it) => html`<li>${withCode(sentence(it.message))}${it.advice && html`<p class="muted">${withCode(it.advice)}</p>`}</li>`)}
 </ul>`;
 
-function Health({ status, counts, internal }) {
-  const tone = counts.leaderless + internal.leaderless ? "bad" : status.problems.length ? "warn" : "good";
+/** The problems with which clients fail. With the others, the cluster only lacks redundancy. */
+const OUTAGES = ["no_controller", "stalled", "no_leader", "below_min_isr"];
+
+function Health({ status, counts, internal, isOld }) {
+  if (isOld) return html`<${Notice}><b>The current state of the cluster is unknown.</b><//>`;
+  const isOutage =
+    counts.leaderless + internal.leaderless > 0 || status.problems.some((it) => OUTAGES.includes(it.kind));
+  const tone = isOutage ? "bad" : status.problems.length ? "warn" : "good";
   return html`<${Notice} tone=${tone}>
     <b>${withCode(status.summary)}</b>
     ${status.problems.length > 0 && findings(status.problems)}
@@ -78,6 +86,7 @@ function figures({ status, sizes, counts, internal }) {
 
 export function Overview() {
   const { data, error, reload } = useLoad((signal) => api("status", { signal }), [], 5000);
+  const isOld = useIsNodeSilent() || Boolean(error);
   const isDenied = error?.status === 403;
   const start = html`<${Card}><${Empty} icon="topics" title="Ready for the first topic" action=${!readOnly() && html`<${Button} kind="primary" icon="plus" href="#/new-topic">Create topic<//>`}>
     Kafka clients connect to <code>${session.get().address}</code>. Their messages appear here.
@@ -87,10 +96,10 @@ export function Overview() {
       ${
         isDenied
           ? html`<${Notice}>The status needs the right DESCRIBE on the cluster. You see only the topics that you may describe.<//>`
-          : html`<${Failure} error=${error} retry=${reload} />`
+          : !data && html`<${Failure} error=${error} retry=${reload} />`
       }
       ${!data && !error && html`<${Loading} />`}
-      ${data && html`<${Health} ...${data} /><${Figures} items=${figures(data)} />`}
+      ${data && html`<${Health} ...${data} isOld=${isOld} /><${Figures} items=${figures(data)} />`}
       <${Problems} />
       ${data?.status.warnings.length > 0 && html`<${Card} title="Warnings" padded>${findings(data.status.warnings)}<//>`}
       ${(data || error) && (data?.counts.topics === 0 ? start : html`<${Throughput} />`)}

@@ -1,29 +1,42 @@
 // The throughput and the partitions of a topic.
 
 import { api, path } from "../lib/api.js";
-import { count, plural, size } from "../lib/format.js";
-import { useForm } from "../lib/hooks.js";
+import { count, plural, sentence, size } from "../lib/format.js";
+import { pause, useForm, useLoad } from "../lib/hooks.js";
 import { html } from "../lib/html.js";
 import { link } from "../lib/route.js";
 import { klamm } from "../lib/shell.js";
 import { Button, Field } from "../ui/controls.js";
 import { Ask, Opener } from "../ui/dialog.js";
 import { Card, Content } from "../ui/page.js";
-import { Badge, Notice, State } from "../ui/states.js";
+import { Badge, Failure, Notice, State } from "../ui/states.js";
 import { Meter, Table, numbers } from "../ui/table.js";
+import { withCode } from "../ui/text.js";
 import { Throughput } from "../ui/throughput.js";
 import { toast } from "../ui/toast.js";
 
+const TYPING_PAUSE = 300;
+
 function Grow({ topic: { name, partitions }, reload, onClose }) {
   const { values, bind } = useForm({ total: partitions.length + 1 });
+  async function load(signal) {
+    // The preview reads a sample of the topic, so it waits until the user stops typing.
+    await pause(TYPING_PAUSE);
+    const isValid = /^\d{1,9}$/.test(values.total);
+    return isValid ? api(path`topics/${name}/growth?total=${values.total}`, { signal }) : {};
+  }
+  const { data, error, reload: retry } = useLoad(load, [values.total]);
   async function action() {
     await api(path`topics/${name}/partitions`, { method: "PUT", body: Number(values.total) });
     toast(`${name} has ${plural(Number(values.total), "partition")}`);
     reload();
   }
-  return html`<${Ask} title="Add partitions" verb="Add" command=${klamm("topic alter", [name], { partitions: values.total })} action=${action} onClose=${onClose}>
+  return html`<${Ask} title="Add partitions" verb="Add" disabled=${!data && !error} command=${klamm("topic alter", [name], { partitions: values.total })} action=${action} onClose=${onClose}>
     <${Field} label="New total" type="number" required min=${partitions.length + 1} max="2147483647" hint="Now: ${partitions.length}" ...${bind("total")} />
-    <${Notice} tone="warn">Partitions cannot be removed again. Producers will send many keys to other partitions than before.<//>
+    <${Notice} tone="warn">Partitions cannot be removed again.<//>
+    ${!data && !error && html`<p class="muted" role="status">Checking how many keys move…</p>`}
+    ${data?.warning && html`<${Notice} tone="warn">${withCode(sentence(data.warning))}.<//>`}
+    <${Failure} error=${error && new Error(`It is unknown how many keys move to other partitions: ${error.message}`)} retry=${retry} />
   <//>`;
 }
 

@@ -4,18 +4,17 @@ import { api, path } from "../lib/api.js";
 import { count, visible, words } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html, useState } from "../lib/html.js";
+import { isSilence } from "../lib/outdated.js";
 import { link } from "../lib/route.js";
 import { klamm } from "../lib/shell.js";
 import { Button } from "../ui/controls.js";
 import { Card } from "../ui/page.js";
 import { Failure, State } from "../ui/states.js";
 import { Table } from "../ui/table.js";
+import { withCode } from "../ui/text.js";
 
 /** Nothing is refused or lost yet. */
 const WARNINGS = ["expires_unread", "open_transaction", "dead_letters", "throttled", "lagging"];
-
-/** Advice has its commands between backticks. */
-export const withCode = (text) => text.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : part));
 
 function pageOf({ kind, group, topic }) {
   if (kind === "dead_letters") return link(["queues", group, "dead-letters"]);
@@ -40,9 +39,8 @@ export function Problems({ topic, group, first = 10 }) {
   const { data, error } = useLoad(load, [topic, group], 3000);
   const [isWhole, setWhole] = useState(false);
   // The rest of the page reports a node that does not answer.
-  const failure = error && error.code !== 0 && html`<${Failure} error=${error} />`;
-  if (!data || (data.is_complete && !data.findings.length))
-    return failure && html`<div class="problems">${failure}</div>`;
+  if (!data) return error && !isSilence(error) && html`<div class="problems"><${Failure} error=${error} /></div>`;
+  if (data.is_complete && !data.findings.length) return null;
   const { findings, notes, omitted, summary_of_notes } = data;
   const firstRows = findings.filter((it) => !isNote(it)).slice(0, first);
   const rows = isWhole ? findings : firstRows;
@@ -56,10 +54,9 @@ export function Problems({ topic, group, first = 10 }) {
     html`<${Button} kind="quiet" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show fewer" : `Show all ${count(findings.length)}`}<//>`;
   const command = klamm("doctor", [], { topic, group, output: "json" });
   if (!rows.length && !notes.length)
-    return html`<div class="problems">${failure}<div class="toolbar"><span class="muted">No problems of clients. ${summary_of_notes}.</span>
+    return html`<div class="problems"><div class="toolbar"><span class="muted">No problems of clients. ${summary_of_notes}.</span>
       <${Button} kind="quiet" onClick=${() => setWhole(true)}>Show notes<//></div></div>`;
   return html`<div class="problems">
-    ${failure}
     <${Card} title="Problems of clients" actions=${toggle}>
       ${rows.length > 0 && html`<${Table} label="Problems of clients" columns=${columns} rows=${rows} />`}
       ${summary_of_notes && !isWhole && html`<p class="padded muted">${summary_of_notes}.</p>`}

@@ -1,14 +1,18 @@
 // The form that writes a message, empty or filled from an existing one.
 
 import { api, path, registry, session } from "../lib/api.js";
+import { useDraft } from "../lib/draft.js";
+import { sentence } from "../lib/format.js";
 import { submitting, useAction, useLoad } from "../lib/hooks.js";
 import { html, useState } from "../lib/html.js";
 import { indented, tokens } from "../lib/json.js";
+import { asShown, withEdit } from "../lib/line-breaks.js";
 import { messageLink } from "../lib/route.js";
 import { klamm, quoted } from "../lib/shell.js";
 import { Button, Field, Input, Segments, Select } from "../ui/controls.js";
 import { Card, Content } from "../ui/page.js";
 import { Failure, Loaded, Notice } from "../ui/states.js";
+import { withCode } from "../ui/text.js";
 import { letterHeader } from "./message.js";
 
 // A draft of a key, a value or a header has a `format` and a `text`. With a schema it also has a `subject` and perhaps a
@@ -85,6 +89,13 @@ async function start({ name: topic, partitions }, like, signal) {
   return { subjects, key: await fresh("key"), value: await fresh("value"), headers: [] };
 }
 
+/** An input whose `onEdit` gets the text with its original line breaks. */
+function ExactInput({ value, onEdit, ...rest }) {
+  const hasLines = rest.as === "textarea";
+  const onInput = (event) => onEdit(withEdit(value, event.target.value, hasLines));
+  return html`<${Input} value=${asShown(value, hasLines)} onInput=${onInput} ...${rest} />`;
+}
+
 function SchemaChoice({ title, draft, subjects, onChange }) {
   const { data, error } = useLoad(
     (signal) => (draft.subject ? api(path`example?subject=${draft.subject}`, { signal }) : null),
@@ -122,8 +133,8 @@ function Editor({ title, rows, draft, subjects, onChange }) {
     ${draft.format === "schema" && html`<${SchemaChoice} title=${title.toLowerCase()} draft=${draft} subjects=${subjects} onChange=${change} />`}
     ${
       draft.format !== "null" &&
-      html`<${Input} as="textarea" aria-label=${title} rows=${Math.min(18, Math.max(rows, draft.text.split("\n").length))}
-      placeholder=${placeholder} value=${draft.text} onInput=${(event) => change({ text: event.target.value })} />`
+      html`<${ExactInput} as="textarea" aria-label=${title} rows=${Math.min(18, Math.max(rows, draft.text.split("\n").length))}
+      placeholder=${placeholder} value=${draft.text} onEdit=${(text) => change({ text })} />`
     }
   <//>`;
 }
@@ -133,9 +144,9 @@ function Headers({ headers, onChange }) {
   const row = (header, at) => {
     const change = (changes) => onChange(headers.with(at, { ...header, ...changes }));
     return html`<div class="toolbar grow">
-      <${Input} aria-label="Name of header ${at + 1}" placeholder="Name" value=${header.name} onInput=${(event) => change({ name: event.target.value })} />
-      <${Input} aria-label="Value of header ${at + 1}" placeholder=${header.format === "null" ? "null" : "Value"} value=${header.text}
-        onInput=${(event) => change({ text: event.target.value, format: header.format === "hex" ? "hex" : "text" })} />
+      <${ExactInput} aria-label="Name of header ${at + 1}" placeholder="Name" value=${header.name} onEdit=${(name) => change({ name })} />
+      <${ExactInput} aria-label="Value of header ${at + 1}" placeholder=${header.format === "null" ? "null" : "Value"} value=${header.text}
+        onEdit=${(text) => change({ text, format: header.format === "hex" ? "hex" : "text" })} />
       ${header.format === "hex" && html`<span class="muted">hex</span>`}
       <${Button} kind="quiet" icon="close" label="Remove header ${at + 1}" onClick=${() => onChange(headers.toSpliced(at, 1))} />
     </div>`;
@@ -149,11 +160,13 @@ function recordOf(draft) {
   const partition = partitionOf(draft);
   const isStale = ({ name }) =>
     SIDES.some((side) => name === `__${side}_schema_id` && draft[side].format === "schema" && !keepsBytes(draft[side]));
+  // A copied message may really have a header without a name.
+  const isUnused = ({ first, name, text }) => !first && !name && !text;
   return {
     partition: partition ? Number(partition) : undefined,
     key: key.isOptional && !key.text ? null : inputOf(key),
     value: inputOf(value),
-    headers: headers.filter((it) => !isStale(it)).map((it) => [it.name, inputOf(it)]),
+    headers: headers.filter((it) => !isStale(it) && !isUnused(it)).map((it) => [it.name, inputOf(it)]),
   };
 }
 
@@ -195,7 +208,7 @@ function commandOf(topic, record) {
 }
 
 function Form({ topic, initial: { subjects, ...initial } }) {
-  const [draft, setDraft] = useState(initial);
+  const [draft, setDraft] = useDraft(initial, "message");
   const [written, setWritten] = useState(null);
   const { busy, error, run } = useAction();
   const setter = (name) => (value) => setDraft((old) => ({ ...old, [name]: value }));
@@ -220,6 +233,7 @@ function Form({ topic, initial: { subjects, ...initial } }) {
           Written to partition ${written.partition} at offset ${written.offset}.
         <//>`
         }
+        ${written?.warning && html`<${Notice} tone="warn">${withCode(sentence(written.warning))}.<//>`}
         <div class="toolbar">
           <${Button} type="submit" kind="primary" icon="send" busy=${busy}>Produce<//>
           <span class="gap" />

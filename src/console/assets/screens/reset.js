@@ -13,6 +13,7 @@ import { Card, Content } from "../ui/page.js";
 import { Badge, Failure, Loaded, Loading, Notice } from "../ui/states.js";
 import { Table, numbers } from "../ui/table.js";
 import { toast } from "../ui/toast.js";
+import { TransactionBadge } from "../ui/transaction.js";
 
 const TARGETS = [
   ["earliest", "The first message"],
@@ -103,6 +104,7 @@ export function Skip({ group, row, onDone, onClose }) {
       html`<dl class="pairs">
         <dt>Message</dt><dd><a href=${messageLink(topic, partition, message.offset)}>${topic}, partition ${partition}, offset ${message.offset}</a></dd>
         <dt>Time</dt><dd>${zonedTime(message.timestamp, 23)}</dd>
+        ${message.transaction && html`<dt>Transaction</dt><dd><${TransactionBadge} state=${message.transaction} /></dd>`}
         <dt>Key</dt><dd class="mono"><${Preview} datum=${message.key} /></dd>
         <dt>Value</dt><dd class="mono"><${Preview} datum=${message.value} /></dd>
       </dl>
@@ -116,12 +118,14 @@ function Confirm({ group, rows, command, onDone, onClose }) {
   const total = (field) => sum(rows.map((it) => effect(it)[field]));
   const scheduled = sum(rows.map((it) => it.jobs?.dropped_scheduled_jobs));
   const bound = boundOf(rows);
+  const fresh = rows.filter((it) => it.current == null);
   async function action() {
     await api(path`group/offsets?name=${group.name}`, { method: "PUT", body: rows }).finally(onDone);
     toast(`Reset ${plural(rows.length, "offset")}`);
   }
   return html`<${Ask} title="Reset ${plural(rows.length, "offset")}?" verb="Reset" danger command=${command} action=${action} onClose=${onClose}>
     <p>The group will read <b>${bound}${plural(total("repeated"), "message")}</b> again, and skip <b>${bound}${count(total("skipped"))}</b>.</p>
+    ${fresh.length > 0 && html`<p>It gets its first offset in ${plural(fresh.length, "partition")}, and will read <b>${plural(sum(fresh.map((it) => it.end - it.new)), "message")}</b> there.</p>`}
     ${scheduled > 0 && html`<${Notice} tone="warn">That drops ${bound}${plural(scheduled, "scheduled job")}.<//>`}
     ${group.type === "share" && html`<p>To pass one job and repeat none, skip it among the <a href=${link(["queues", group.name, "pending"])}>pending jobs</a>.</p>`}
   <//>`;
@@ -145,8 +149,8 @@ export function Reset({ group, query, reload }) {
     [body, isActive],
   );
   const rows = preview.data?.filter((it) => it.new != null) ?? [];
-  // A topic alone would also reset the partitions in which the group has no offset.
-  const isAll = !values.topic && rows.length === preview.data?.length;
+  // With --all-topics, the command leaves out the partitions in which the group has no offset.
+  const isAll = !values.topic && preview.data?.every((it) => it.new != null && it.current != null);
   const command = (execute) =>
     rows.length
       ? klamm("group reset-offsets", [onlyGroup(group.name)], {
@@ -175,7 +179,7 @@ export function Reset({ group, query, reload }) {
         onInput=${(event) => set({ topic: event.target.value, partition: "" })} />
       <${Field} label="Partition" control=${Select} options=${choices("All partitions", partitions, values.topic && values.partition)} disabled=${!values.topic} ...${bind("partition")} />
       <${Field} label="Move to" control=${Select} options=${TARGETS} ...${bind("kind")} />
-      ${values.kind === "time" && html`<${Field} label="Time" hint="In your time zone, UTC${zone(Date.now())}" type="datetime-local" step="1" ...${bind("time")} />`}
+      ${values.kind === "time" && html`<${Field} label="Time" hint="In your time zone, UTC${zone(Date.parse(values.time)) || zone(Date.now())}" type="datetime-local" step="1" ...${bind("time")} />`}
       ${values.kind === "offset" && html`<${Field} label="Offset" type="number" min="0" ...${bind("number")} />`}
       ${values.kind === "shift" && html`<${Field} label="Messages" type="number" placeholder="-100 goes back" ...${bind("number")} />`}
     </div><//>

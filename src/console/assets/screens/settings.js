@@ -1,15 +1,17 @@
 // The settings of a topic, with their defaults and meanings.
 
 import { api, path } from "../lib/api.js";
+import { useDraft } from "../lib/draft.js";
 import { count, matcher, plural, sentence, sum } from "../lib/format.js";
-import { useLoad } from "../lib/hooks.js";
-import { classes, html, useState } from "../lib/html.js";
+import { submitting, useLoad } from "../lib/hooks.js";
+import { classes, html, useEffect, useState } from "../lib/html.js";
 import { go } from "../lib/route.js";
 import { klamm } from "../lib/shell.js";
 import { Button, FilterBox, Input } from "../ui/controls.js";
 import { Ask, Opener } from "../ui/dialog.js";
 import { Card, Content } from "../ui/page.js";
 import { Badge, Failure, Loaded, Notice } from "../ui/states.js";
+import { withCode } from "../ui/text.js";
 import { toast } from "../ui/toast.js";
 import { Undo } from "../ui/undo.js";
 import { EmptyTopic, ScheduledJobs } from "./empty-topic.js";
@@ -57,7 +59,7 @@ export function Setting({ setting, value, isEdited, disabled, onChange }) {
     <div>
       <label for=${name}>${name}</label>
       ${setting.value != null && html`<${Badge} tone="accent">changed<//>`}
-      <p class="hint" id="${name}-hint">${meaning.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : part))}</p>
+      <p class="hint" id="${name}-hint">${withCode(meaning)}</p>
     </div>
     <div>
       <${Input} id=${name} aria-describedby="${name}-hint" list=${choices.length ? `${name}-choices` : undefined} title=${setting.allowed}
@@ -115,10 +117,13 @@ function Delete({ topic }) {
 
 export function Settings({ topic, query, reload }) {
   const loaded = useLoad((signal) => api(path`topics/${topic.name}/settings`, { signal }), [topic.name]);
-  const [typed, setTyped] = useState({});
+  const [typed, setTyped] = useDraft({}, "settings");
+  const [isSaving, setSaving] = useState(false);
   const settings = loaded.data ?? [];
   const edited = settings.filter((it) => it.name in typed && typed[it.name].trim() !== (it.value ?? ""));
   const changes = Object.fromEntries(edited.map((it) => [it.name, typed[it.name].trim()]));
+  // The bar with the Save button must not cover the field that is being edited.
+  useEffect(() => void document.activeElement.closest(".setting")?.scrollIntoView({ block: "nearest" }), [typed]);
   function onSaved() {
     setTyped({});
     loaded.reload();
@@ -139,8 +144,6 @@ export function Settings({ topic, query, reload }) {
       ${!shown.length && html`<p class="padded muted">No setting matches.</p>`}
     <//>`;
   }
-  const save = (close) =>
-    html`<${Save} topic=${topic.name} settings=${settings} changes=${changes} onChange=${onChange} onSaved=${onSaved} onClose=${close} />`;
   return html`<${Content} narrow command=${klamm("config describe", keys, { topic: topic.name, all: !keys.length, documentation: true })}>
     <div class="toolbar">
       <${FilterBox} label="Filter settings" />
@@ -148,14 +151,17 @@ export function Settings({ topic, query, reload }) {
       <span class="gap" />
       ${topic.rights.includes("DELETE") && !topic.internal && html`${!topic.mirror && html`<${EmptyTopic} topic=${topic} reload=${reload} />`}<${Delete} topic=${topic} />`}
     </div>
-    <${Loaded} from=${loaded}>${list}<//>
-    ${
-      edited.length > 0 &&
-      html`<div class="pending">
-      <span>${plural(edited.length, "unsaved change")}</span>
-      <${Button} onClick=${() => setTyped({})}>Discard<//>
-      <${Opener} changes kind="primary" dialog=${save}>Save<//>
-    </div>`
-    }
+    <form class="stack" onSubmit=${submitting(() => setSaving(edited.length > 0))}>
+      <${Loaded} from=${loaded}>${list}<//>
+      ${
+        edited.length > 0 &&
+        html`<div class="pending">
+        <span>${plural(edited.length, "unsaved change")}</span>
+        <${Button} onClick=${() => setTyped({})}>Discard<//>
+        <${Button} type="submit" kind="primary" aria-haspopup="dialog">Save<//>
+      </div>`
+      }
+    </form>
+    ${isSaving && html`<${Save} topic=${topic.name} settings=${settings} changes=${changes} onChange=${onChange} onSaved=${onSaved} onClose=${() => setSaving(false)} />`}
   <//>`;
 }

@@ -29,12 +29,12 @@ function useSizes(names) {
     }
     return true;
   }
-  return { known, error: useLoad(load, names, 2000).error };
+  return { known, ...useLoad(load, names, 2000) };
 }
 
 function List({ topics }) {
   const [view, setView] = useState("");
-  const { known, error } = useSizes(view === "*" ? topics.map((it) => it.name) : view.split(" ").filter(Boolean));
+  const { known, data, error } = useSizes(view === "*" ? topics.map((it) => it.name) : view.split(" ").filter(Boolean));
   const onView = (rows, sorted) =>
     setView(
       MEASURED.includes(sorted)
@@ -69,7 +69,7 @@ function List({ topics }) {
     ),
     measured("Size", "bytes", size),
   ];
-  return html`<${Failure} error=${error} /><${Card}><${Table} label="Topics" columns=${columns} rows=${topics} href=${href} onView=${onView} /><//>`;
+  return html`<${Failure} error=${!data && error} /><${Card}><${Table} label="Topics" columns=${columns} rows=${topics} href=${href} onView=${onView} /><//>`;
 }
 
 export function Topics({ query }) {

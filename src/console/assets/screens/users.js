@@ -1,14 +1,14 @@
 // The users whose passwords the cluster stores.
 
-import { api, path, session } from "../lib/api.js";
+import { api, logIn, path, session } from "../lib/api.js";
 import { matcher, plural, visible } from "../lib/format.js";
 import { useForm, useLoad } from "../lib/hooks.js";
-import { html, useState } from "../lib/html.js";
+import { html, useEffect, useState } from "../lib/html.js";
 import { link } from "../lib/route.js";
-import { readOnly } from "../lib/session.js";
+import { basic, hasPassword, holdLogin, readOnly } from "../lib/session.js";
 import { klamm } from "../lib/shell.js";
-import { Check, Copy, Field, FilterBox } from "../ui/controls.js";
-import { Ask, Opener } from "../ui/dialog.js";
+import { Button, Check, Copy, Field, FilterBox } from "../ui/controls.js";
+import { Ask, Dialog, Opener } from "../ui/dialog.js";
 import { useObjection } from "../ui/objection.js";
 import { Card, Content, Page } from "../ui/page.js";
 import { Badge, Empty, Loaded, Notice } from "../ui/states.js";
@@ -21,19 +21,53 @@ const isOwn = (name) => session.get().principal === `User:${name}`;
 const randomPassword = () =>
   [...crypto.getRandomValues(new Uint8Array(24))].map((byte) => "abcdefghijkmnpqrstuvwxyz23456789"[byte % 32]).join("");
 
+/** Shows the user's own new password until the user closes it. */
+function OwnPassword({ password, isLoggedIn, connections, onClose }) {
+  return html`<${Dialog} label="Your password was changed" isLocked>
+    <div class="stack padded">
+      <h2>Your password was changed</h2>
+      <div class="with-button">
+        <${Field} label="Password" readonly class="mono" hint="Copy it now. The cluster cannot show it again." value=${password} />
+        <${Copy} text=${password} label="Copy the password" />
+      </div>
+      <p>${isLoggedIn ? "You stay logged in here." : "You need it to log in again."} ${connections}</p>
+      <div class="actions end"><${Button} onClick=${onClose}>Close<//></div>
+    </div>
+  <//>`;
+}
+
 /** Without `user`, it creates one. */
 function Password({ user, reload, onClose }) {
   const [random] = useState(randomPassword);
   const { values, set, bind } = useForm({ name: user ?? "", password: random, close: false });
   const name = user ?? values.name.trim().replace(/^User:/, "");
+  const changesOwn = Boolean(user) && isOwn(user);
+  const [changed, setChanged] = useState();
+  useEffect(() => (changesOwn ? holdLogin() : undefined), []);
   async function action() {
+    const { password } = values;
     const address = path`user?name=${name}&new=${!user}&close=${values.close}`;
-    const connections = await api(address, { method: "PUT", body: values.password });
-    toast(user ? `Changed the password of ${name}. ${connections}` : `Created user ${name}`);
-    reload();
+    const connections = (await api(address, { method: "PUT", body: password })) ?? "";
+    if (changesOwn) {
+      const login = hasPassword() ? logIn({ authorization: basic(name, password) }) : Promise.resolve();
+      setChanged({
+        password,
+        connections,
+        isLoggedIn: await login.then(
+          () => true,
+          () => false,
+        ),
+      });
+    } else {
+      toast(user ? `Changed the password of ${name}. ${connections}` : `Created user ${name}`);
+      onClose();
+      reload();
+    }
   }
+  if (changed) return html`<${OwnPassword} ...${changed} onClose=${onClose} />`;
   return html`<${Ask} title=${user ? `New password for ${visible(user)}` : "New user"} verb=${user ? "Change password" : "Create user"}
-    command=${klamm(user ? "user set-password" : "user create", [name || "NAME"], { ask: values.password !== random, "close-connections": values.close })} action=${action} onClose=${onClose}>
+    command=${klamm(user ? "user set-password" : "user create", [name || "NAME"], { ask: values.password !== random, "close-connections": values.close })} action=${action} staysOpen onClose=${onClose}>
+    ${changesOwn && html`<${Notice} tone="warn">This is your own user. Your clients and profiles need the new password, so copy it first.<//>`}
     ${!user && html`<${Field} label="Name" required ...${bind("name")} />`}
     <div class="with-button">
       <${Field} label="Password" required class="mono" hint="Copy it now. The cluster cannot show it again." ...${bind("password")} />
@@ -75,7 +109,7 @@ export function Users({ query }) {
       cell: (it) => html`<b>${visible(it.name)}</b>${isOwn(it.name) && html`<${Badge} tone="accent">you<//>`}`,
     },
     { title: "Mechanisms", extra: true, cell: (it) => html`<span class="muted">${it.mechanisms.join(", ")}</span>` },
-    { title: "Rights", cell: (it) => html`<a href=${link(["acls"], { q: `User:${it.name}` })}>ACLs</a>` },
+    { title: "Rights", cell: (it) => html`<a href=${link(["acls"], { user: it.name })}>ACLs</a>` },
     may_administer && { title: "Actions", untitled: true, cell: actions },
   ];
   const others = "Users with certificates, with tokens, or in sasl.jaas.config are not listed.";

@@ -45,8 +45,9 @@ export function Select({ options, value, ...rest }) {
 }
 
 /** A control with its label. `control` is the component, and gets all other properties. */
-export function Field({ label, hint, control = Input, ...rest }) {
-  const id = useId();
+export function Field({ label, hint, control = Input, id: given, ...rest }) {
+  const own = useId();
+  const id = given ?? own;
   return html`<div class="field">
     <label for=${id}>${label}</label>
     <${control} id=${id} aria-describedby=${hint && `${id}-hint`} ...${rest} />

@@ -1,8 +1,12 @@
 // What surrounds every screen: the navigation, the theme and the keyboard.
 
+/* global MutationObserver */
+
 import { plural, visible } from "../lib/format.js";
+import { watchSession } from "../lib/heartbeat.js";
 import { isShortcut, useKeys } from "../lib/hooks.js";
-import { html, useEffect, useRef, useState } from "../lib/html.js";
+import { classes, html, useEffect, useRef, useState } from "../lib/html.js";
+import { useIsNodeSilent } from "../lib/outdated.js";
 import { go, link, route } from "../lib/route.js";
 import { authorization, isSignedOn, logOut, readOnly, session } from "../lib/session.js";
 import { klamm, loginCommand, profile, setProfile } from "../lib/shell.js";
@@ -10,6 +14,7 @@ import { Button, Field } from "./controls.js";
 import { Dialog } from "./dialog.js";
 import { Icon } from "./icon.js";
 import { Jump } from "./jump.js";
+import { OutdatedBanner } from "./outdated.js";
 import { Command } from "./page.js";
 import { Toast } from "./toast.js";
 
@@ -73,6 +78,24 @@ function useNavigationKeys(onJump) {
   }, []);
 }
 
+/** When the focused element is removed, for example with a deleted row, the keyboard continues in `main`. */
+function useFocusKeeper(main) {
+  useEffect(() => {
+    let last;
+    const remember = (event) => (last = event.target);
+    const observer = new MutationObserver(() => {
+      if (last?.isConnected === false && document.activeElement === document.body)
+        main.current.focus({ preventScroll: true });
+    });
+    addEventListener("focusin", remember);
+    observer.observe(main.current, { childList: true, subtree: true });
+    return () => {
+      removeEventListener("focusin", remember);
+      observer.disconnect();
+    };
+  }, []);
+}
+
 function Shortcuts({ onClose }) {
   return html`<${Dialog} label="Keyboard shortcuts" onClose=${onClose}>
     <div class="stack padded">
@@ -128,6 +151,13 @@ export function Frame({ children }) {
   const [open, setOpen] = useState(null);
   const main = useRef();
   const close = () => setOpen(null);
+  const isSilent = useIsNodeSilent();
+  useEffect(() => {
+    const control = new AbortController();
+    watchSession(control.signal);
+    return () => control.abort();
+  }, []);
+  useFocusKeeper(main);
   useNavigationKeys(() => setOpen("jump"));
   useKeys({
     "/": () => document.querySelector("[data-search]")?.select(),
@@ -165,7 +195,7 @@ export function Frame({ children }) {
         ${authorization() && html`<${Button} kind="quiet" icon="out" label="Log out" onClick=${logOut} />`}
       </footer>
     </aside>
-    <main ref=${main} tabindex="-1">${children}</main>
+    <main ref=${main} tabindex="-1" class=${classes(isSilent && "outdated")}><${OutdatedBanner} />${children}</main>
     ${open === "jump" && html`<${Jump} sections=${SECTIONS} onClose=${close} />`}
     ${open === "keys" && html`<${Shortcuts} onClose=${close} />`}
     ${open === "account" && html`<${Account} onClose=${close} />`}

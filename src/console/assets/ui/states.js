@@ -4,6 +4,7 @@ import { sentence } from "../lib/format.js";
 import { classes, html } from "../lib/html.js";
 import { Button } from "./controls.js";
 import { Icon } from "./icon.js";
+import { withCode } from "./text.js";
 
 const ICONS = { bad: "warning", warn: "warning", good: "check" };
 
@@ -16,11 +17,11 @@ export function Notice({ tone, children, action }) {
 }
 
 /** Messages often begin with a key or a name, whose case must stay. */
-const capitalized = (text) => (/^[a-z]+ /.test(text) ? sentence(text) : text);
+export const errorText = ({ message }) => withCode(/^[a-z]+ /.test(message) ? sentence(message) : message);
 
 export function Failure({ error, retry }) {
   const action = retry && html`<${Button} onClick=${retry}>Try again<//>`;
-  return error && html`<${Notice} tone="bad" action=${action}>${capitalized(error.message)}<//>`;
+  return error && html`<${Notice} tone="bad" action=${action}>${errorText(error)}<//>`;
 }
 
 export function Empty({ icon, title, children, action }) {
@@ -36,10 +37,10 @@ export const Loading = () => html`<div class="loading" role="status" aria-label=
 
 /** Shows the result of `useLoad`. The child is a function of the data. */
 export function Loaded({ from: { data, error, reload }, children }) {
-  if (error?.status === 403)
-    return html`<${Empty} icon="lock" title="You may not see this">${capitalized(error.message)}<//>`;
-  if (error?.status === 404) return html`<${Empty} icon="search" title="Not found">${capitalized(error.message)}<//>`;
-  return html`<${Failure} error=${error} retry=${reload} />${data === undefined ? !error && html`<${Loading} />` : children(data)}`;
+  if (error?.status === 403) return html`<${Empty} icon="lock" title="You may not see this">${errorText(error)}<//>`;
+  if (error?.status === 404) return html`<${Empty} icon="search" title="Not found">${errorText(error)}<//>`;
+  if (data !== undefined) return children(data);
+  return error ? html`<${Failure} error=${error} retry=${reload} />` : html`<${Loading} />`;
 }
 
 export const Badge = ({ tone, children }) => html`<span class=${classes("badge", tone)}>${children}</span>`;

@@ -19,8 +19,9 @@ export const isRowClick = (event) => !event.target.closest("a, button") && getSe
 /**
  * A column has a `title` and `cell(row)`. `by(row)` makes it sortable, `number` aligns it to the right, `main` gives it the
  * free space, and `extra` hides it in narrow windows. `onView` gets the drawn rows and the title of the sorted column.
+ * On a phone, a table that `stacks` has the cells of a row below each other, so that none is off the screen.
  */
-export function Table({ label, columns, rows, href, onView }) {
+export function Table({ label, columns, rows, href, stacks, onView }) {
   const [order, setOrder] = useState({});
   const [limit, setLimit] = useState(PORTION);
   const all = columns.filter(Boolean);
@@ -38,11 +39,11 @@ export function Table({ label, columns, rows, href, onView }) {
   const line = (
     row,
   ) => html`<tr class=${classes(href && "linked")} onClick=${href && ((event) => isRowClick(event) && go(href(row)))}>
-    ${all.map((it) => html`<td class=${style(it)}>${it.cell(row)}</td>`)}
+    ${all.map((it) => html`<td class=${style(it)} data-title=${stacks && !it.untitled ? it.title : undefined}>${it.cell(row)}</td>`)}
   </tr>`;
   return html`
     <div class="scroller">
-      <table aria-label=${label}>
+      <table class=${classes(stacks && "stacks")} aria-label=${label}>
         <thead><tr>${all.map(heading)}</tr></thead>
         <tbody>${shown.map(line)}</tbody>
       </table>

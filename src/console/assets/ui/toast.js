@@ -2,6 +2,7 @@
 
 import { html } from "../lib/html.js";
 import { store } from "../lib/store.js";
+import { withCode } from "./text.js";
 
 const current = store(null);
 
@@ -13,5 +14,5 @@ export function toast(text) {
 
 export function Toast() {
   const shown = current.use();
-  return html`<div class="toasts" role="status">${shown && html`<div class="toast">${shown.text}</div>`}</div>`;
+  return html`<div class="toasts" role="status">${shown && html`<div class="toast">${withCode(shown.text)}</div>`}</div>`;
 }
