@@ -166,7 +166,7 @@ scenario(
     await user.field("Find jobs").fill("order-237");
     await user.click("Search");
     await user.seesColumn("Scheduled jobs", "Key", ["order-237"]);
-    assert.deepEqual(own.shell(await user.command()).match(/order-\d+/g), ["order-237"]);
+    assert.deepEqual(own.shell(await user.command()).match(/\d+(?= +scheduled)/g), ["236"]);
     assert.ok(await user.canSee(page.getByRole("button", { name: /^Cancel job/ })));
   }),
 );

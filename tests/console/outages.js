@@ -14,6 +14,9 @@ scenario(
       await second.start([], ["--join", own.address]);
       await user.open("", own.url);
       await user.sees("2 nodes: everything works");
+      // The page may have been opened before the second node had joined.
+      await page.reload();
+      await user.sees("2 nodes: everything works");
       own.signal("SIGSTOP");
       await user.sees("Node 1 does not answer");
       await user.sees("The current state of the cluster is unknown");

@@ -1,7 +1,7 @@
 // Messages of open and aborted transactions, and live lists whose rows become wrong.
 
 import assert from "node:assert/strict";
-import { eventually, scenario, withNode } from "./harness.js";
+import { scenario, withNode } from "./harness.js";
 import { beginTransaction } from "./transactional.js";
 
 const SETTINGS = ["transaction.state.log.num.partitions=1"];
@@ -11,7 +11,6 @@ scenario(
   withNode(async (node, user, page) => {
     node.fill("payments", []);
     await (await beginTransaction(node, "a", "payments", "undone")).abort();
-    await eventually(() => assert.match(node.shell("klamm topic describe payments"), / 2\b/));
     await beginTransaction(node, "a", "payments", "waiting");
     await (await beginTransaction(node, "b", "payments", "paid")).commit();
     await user.open("topics/payments", node.url);

@@ -72,3 +72,34 @@ fn unstable_states(open: &OpenTransactions, batches: &[Batch<'_>]) -> Vec<State>
     states.reverse();
     states
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use klamm_protocol::record::batches::batches;
+    use klamm_protocol::record::builder::{BatchBuilder, Producer};
+    use klamm_protocol::record::compression::Codec;
+
+    #[test]
+    fn without_its_marker_only_the_current_transaction_of_a_producer_is_open() {
+        let mut bytes = Vec::new();
+        for (offset, id) in [(0, 1), (1, 2), (2, 3)] {
+            let mut batch = BatchBuilder::new(Codec::None);
+            batch.base_offset = offset;
+            batch.transactional = true;
+            batch.producer = Producer {
+                id,
+                epoch: 0,
+                base_sequence: 0,
+            };
+            batch.push_plain(0, None, None);
+            bytes.extend(batch.build());
+        }
+        let all = Vec::from_iter(batches(&bytes).map(Result::unwrap));
+        let states = Transactions::Unstable([(1, 0), (2, 9)].into()).states(&all);
+        assert_eq!(
+            states,
+            [State::Open, State::Unknown, State::Unknown].map(Some)
+        );
+    }
+}

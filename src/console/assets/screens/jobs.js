@@ -69,6 +69,7 @@ function List({ title, rows, skipped, all, columns, onSkip }) {
     {
       title: "Key",
       main: true,
+      wrap: true,
       cell: (it) =>
         it.key == null ? html`<span class="muted">–</span>` : html`<span class="mono">${visible(it.key)}</span>`,
     },
@@ -88,7 +89,7 @@ const UNFINISHED = [
   { title: "State", cell: state },
   numbers("Deliveries", (it) => it.delivery_count, count, { extra: true }),
   numbers("Blocks", (it) => it.blocked_jobs, count),
-  { title: "Until", extra: true, cell: until },
+  { title: "Until", extra: true, wrap: true, cell: until },
 ];
 const SCHEDULED = [{ title: "Due", cell: until }];
 

@@ -117,9 +117,10 @@ function Elsewhere() {
     ["Show the defaults of all brokers", klamm("config describe", [], { "broker-defaults": true })],
     ["Set a default", klamm("config alter", [], { "broker-defaults": true, config: "NAME=VALUE" })],
   ];
-  return html`<${Card} title="Quotas and broker defaults" padded>
-    <dl class="pairs">${commands.map(([purpose, command]) => html`<dt>${purpose}</dt><dd><code>${command}</code></dd>`)}</dl>
-  <//>`;
+  return html`<${Card}><details>
+    <summary>Quotas and broker defaults</summary>
+    <dl class="commands">${commands.map(([purpose, command]) => html`<dt>${purpose}</dt><dd><code>${command}</code></dd>`)}</dl>
+  </details><//>`;
 }
 
 function Configs({ node, query }) {
