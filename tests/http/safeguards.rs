@@ -279,9 +279,9 @@ fn console_refuses_the_deny_rules_that_the_command_refuses() {
         .ok();
     assert_eq!(admin.get("/console/api/acls").ok(), insisted);
     let allowed = json!([rule("bob", "ALLOW", "READ", "TOPIC", "a,b")]);
-    let warnings = admin.post("/console/api/acls", allowed).ok();
+    let answer = admin.post("/console/api/acls", allowed).ok();
     assert!(
-        warnings[0]
+        answer["warnings"][0]
             .as_str()
             .unwrap()
             .contains("nothing is likely to match")
