@@ -93,6 +93,7 @@ fn every_route_checks_rights() {
         ("GET", "topics/salaries", "", Refused),
         ("GET", "topics/new/growth?total=2", "", Refused),
         ("PUT", "topics/new/partitions", "2", Refused),
+        ("GET", "topics/new/growth?total=3", "", Refused),
         ("GET", "topics/new/settings", "", Refused),
         (
             "PUT",
