@@ -300,3 +300,18 @@ fn list_with_a_topic_shows_its_readers_and_their_lag_in_it() {
     assert_eq!(at.ok("group list -t orders --names"), "audit\nbilling\n");
     at.fails(1, "group list --topic order", &["did you mean \"orders\"?"]);
 }
+
+#[test]
+fn reset_of_all_topics_includes_partitions_without_an_offset() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create orders -p 3");
+    at.ok("group reset-offsets billing --topic orders:0,1 --to-latest --execute");
+    let count = |to: &str| {
+        at.json(&format!("group reset-offsets billing --all-topics {to}"))
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    assert_eq!([count("--to-earliest"), count("--shift-by 0")], [3, 2]);
+}

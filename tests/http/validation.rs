@@ -57,14 +57,23 @@ fn only_schemas_of_the_subject_are_accepted() {
     assert_eq!(send(&mut client, "t", &own), Ok(0));
     assert_eq!(send(&mut client, "open", b"text"), Ok(0));
 
-    let mixed = batch(&[&own, b"text", &other, &own, &[0, 0, 0, 0, 9], b""]);
+    let mixed = batch(&[
+        &own,
+        b"text",
+        &other,
+        &own,
+        &own,
+        &own,
+        &[0, 0, 0, 0, 9],
+        b"",
+    ]);
     let response = client.call(9, &produce_request("t", 0, -1, mixed));
     let errors = &response.responses[0].partition_responses[0].record_errors;
     let expected = [
         (1, "no schema id"),
         (2, "not a version of subject t-value"),
-        (4, "not in the registry"),
-        (5, "no schema id"),
+        (6, "not in the registry"),
+        (7, "no schema id"),
     ];
     assert_eq!(errors.len(), expected.len(), "{errors:?}");
     for (error, (index, words)) in errors.iter().zip(expected) {

@@ -50,9 +50,13 @@ impl Check {
         let answer = json!({
             "subject": subject,
             "compatible": verdict.is_compatible,
-            "reasons": reasons,
+            "reasons": reasons, "warnings": verdict.warnings,
             "refused_import": refused_import.map(|it| &it.subject),
         });
+        verdict
+            .warnings
+            .iter()
+            .for_each(|it| note(format!("warning: {}", escaped(it))));
         format.print(&answer, || match verdict.is_compatible {
             true => lines(&[format!("Compatible: subject {subject} accepts {name}.")]),
             false => String::new(),

@@ -93,6 +93,9 @@ pub struct Verdict {
     /// The position of the pending import that the messages are about.
     #[serde(rename = "refusedImport")]
     pub refused_import: Option<usize>,
+    /// About changes that the registry accepts, but that change the meaning of records.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

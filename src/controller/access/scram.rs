@@ -74,11 +74,13 @@ impl Controller {
                 .with_error_message(message)
         });
         let response = AlterUserScramCredentialsResponse::default().with_results(results.collect());
-        let deleted = outcomes.iter().filter_map(|(user, changes)| {
-            deletes_user(draft, user, changes.as_ref().ok()?)
-                .then(|| format!("{USER}{}", user.as_str()))
+        let deleted = outcomes.iter().filter(|(user, changes)| {
+            changes
+                .as_ref()
+                .is_ok_and(|it| deletes_user(draft, user, it))
         });
-        let deleted: BTreeSet<String> = deleted.collect();
+        let deleted =
+            BTreeSet::from_iter(deleted.map(|(user, _)| format!("{USER}{}", user.as_str())));
         // A token gives the permissions of its owner, and its creator knows its secret.
         let tokens = draft.access().tokens();
         let ended =

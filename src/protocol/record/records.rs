@@ -189,6 +189,29 @@ pub struct Records<'a> {
     finished: bool,
 }
 
+impl Records<'_> {
+    /// Passes the next records that have no headers, and whose keys and values are null or have these beginnings.
+    /// Returns their number. The loop is here because this crate is optimized for speed.
+    pub fn skip_beginning_with(&mut self, key: Option<[u8; 5]>, value: Option<[u8; 5]>) -> i32 {
+        let begins = |bytes: Option<&[u8]>, start: Option<[u8; 5]>| {
+            bytes
+                .zip(start)
+                .is_none_or(|(bytes, start)| bytes.first_chunk() == Some(&start))
+        };
+        let (before, mut next) = (self.remaining, self.at);
+        while !self.finished
+            && self.remaining > 0
+            && let Ok(record) = RawRecord::take(self.body, &mut next)
+            && record.headers.is_empty()
+            && begins(record.key, key)
+            && begins(record.value, value)
+        {
+            (self.at, self.remaining) = (next, self.remaining - 1);
+        }
+        before - self.remaining
+    }
+}
+
 impl<'a> Iterator for Records<'a> {
     type Item = Result<RecordRef<'a>, MalformedRecord>;
 

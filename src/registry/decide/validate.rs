@@ -9,7 +9,7 @@ use klamm_base::config::topic::{SubjectStrategy, TopicConfig};
 use klamm_protocol::record::compression::{self, Codec};
 use klamm_protocol::record::records::{Headers, records};
 use klamm_protocol::record::validate::{RecordError, RecordFault, Refusal, Validated};
-use klamm_schema::framing::{Framed, Part, SchemaId};
+use klamm_schema::framing::{Framed, Part, SchemaId, prefix};
 
 /// Most records that a refusal lists, as for other invalid records.
 const LISTED: usize = 1000;
@@ -51,7 +51,8 @@ pub fn check(
     ];
     let mut check_all = |body: &[u8]| {
         let mut errors = Vec::new();
-        for (batch_index, record) in (0..).zip(records(batch.header(), body)) {
+        let (mut all, mut batch_index) = (records(batch.header(), body), 0);
+        while let Some(record) = all.next() {
             let record = record?;
             for (side, bytes) in sides.iter_mut().zip([record.key, record.value]) {
                 if let (Some(side), Some(bytes)) = (side, bytes)
@@ -69,6 +70,12 @@ pub fn check(
             if errors.len() == LISTED {
                 break;
             }
+            batch_index += 1;
+            if record.headers.is_empty()
+                && let [Some(key), Some(value)] = sides.each_ref().map(valid_beginning)
+            {
+                batch_index += all.skip_beginning_with(key, value);
+            }
         }
         refusal(errors)
     };
@@ -78,6 +85,15 @@ pub fn check(
         Some(codec) => {
             compression::with_decompressed(codec, batch.body(), i32::MAX as usize, check_all)?
         }
+    }
+}
+
+/// The bytes that make a key or a value valid, if some are known. The inner `None` is for a part that is not validated.
+fn valid_beginning(side: &Option<Side<'_>>) -> Option<Option<[u8; 5]>> {
+    match side.as_ref().map(|it| it.last_valid) {
+        None => Some(None),
+        Some(Some(SchemaId::Number(id))) => Some(Some(prefix(id))),
+        Some(_) => None,
     }
 }
 

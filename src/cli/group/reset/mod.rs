@@ -60,7 +60,7 @@ pub struct ResetOffsets {
     /// Topics, each with or without partitions
     #[arg(long, short, value_name = "TOPIC[:PARTITIONS]")]
     topic: Vec<TopicPartitions>,
-    /// All topics with committed offsets of the group
+    /// All partitions of the topics in which the group has committed offsets
     #[arg(long, conflicts_with = "topic")]
     all_topics: bool,
     #[command(flatten)]
@@ -252,7 +252,7 @@ impl ResetOffsets {
                 "name topics with --topic; 'klamm group list' shows all groups",
             ));
         }
-        let partitions = self.partitions(client, &committed, in_file).await?;
+        let partitions = self.partitions(client, &committed, in_file, target).await?;
         let bounds = bounds(client, &partitions, IsolationLevel::ReadUncommitted).await?;
         let at_time = match target {
             Target::Time(at) => {
@@ -337,12 +337,27 @@ impl ResetOffsets {
         client: &Client,
         committed: &BTreeMap<TopicPartition, CommittedOffset>,
         in_file: Option<&BTreeMap<TopicPartition, Offset>>,
+        target: Target,
     ) -> Result<Vec<TopicPartition>> {
         if let Some(in_file) = in_file {
             return Ok(in_file.keys().cloned().collect());
         }
         if self.all_topics {
-            return Ok(committed.keys().cloned().collect());
+            let mut all = BTreeSet::from_iter(committed.keys().cloned());
+            // Unlike Kafka's tool. Consumers would skip the records of a partition that is left without an offset.
+            if !matches!(target, Target::Current | Target::ShiftBy(_)) {
+                let names = BTreeSet::from_iter(committed.keys().map(|it| &*it.topic));
+                for topic in client.topics(&Vec::from_iter(names)).await {
+                    let topic = topic?;
+                    all.extend(
+                        topic
+                            .partitions
+                            .iter()
+                            .map(|it| TopicPartition::new(&*topic.name, it.partition)),
+                    );
+                }
+            }
+            return Ok(all.into_iter().collect());
         }
         let unique: BTreeSet<_> = meant_partitions(client, &self.topic)
             .await?

@@ -149,8 +149,7 @@ export function Reset({ group, query, reload }) {
     [body, isActive],
   );
   const rows = preview.data?.filter((it) => it.new != null) ?? [];
-  // With --all-topics, the command leaves out the partitions in which the group has no offset.
-  const isAll = !values.topic && preview.data?.every((it) => it.new != null && it.current != null);
+  const isAll = !values.topic && preview.data?.every((it) => it.new != null);
   const command = (execute) =>
     rows.length
       ? klamm("group reset-offsets", [onlyGroup(group.name)], {

@@ -279,9 +279,10 @@ impl Page {
     }
 
     fn name(&mut self, name: &str, suffix: &str) {
-        for part in [",\"", name, suffix, "\":"] {
-            self.raw(part);
-        }
+        self.raw(",\"");
+        self.raw(name);
+        self.raw(suffix);
+        self.raw("\":");
     }
 
     fn field(&mut self, before: &str, value: &(impl Serialize + ?Sized)) {
