@@ -27,14 +27,28 @@ fn parser() -> impl TypedValueParser<Value = Partitioner> {
 }
 
 impl PartitionerOption {
-    /// For a copy into another number of partitions. `None` if no key is hashed.
+    /// For a copy into another number of partitions. `earlier` is the choice of earlier runs. `None` if no key is hashed.
     pub async fn for_copy(
         &self,
+        earlier: Option<Partitioner>,
         source: (&Arc<Client>, &Topic),
         target: (&Arc<Client>, &Topic),
     ) -> Result<Option<Partitioner>> {
-        if self.partitioner.is_some() || target.1.partitions.len() == 1 {
-            return Ok(self.partitioner);
+        if let Some(earlier) =
+            earlier.filter(|it| self.partitioner.is_some_and(|given| given != *it))
+        {
+            return Err(CliError::failed_with_tip(
+                format!(
+                    "earlier runs have placed the keys in {} with {}",
+                    target.1.name,
+                    earlier.name()
+                ),
+                "leave out --partitioner, or copy to a new topic",
+            ));
+        }
+        let known = earlier.or(self.partitioner);
+        if known.is_some() || target.1.partitions.len() == 1 {
+            return Ok(known);
         }
         let mut has_keys = false;
         for (client, topic) in [target, source] {

@@ -1,5 +1,6 @@
 //! `klamm topic copy`.
 
+use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use super::keys::{keyed, places};
@@ -8,6 +9,7 @@ use crate::support::TestNode;
 use crate::support::cluster::Cluster;
 use crate::support::delaying_proxy::{ARRIVALS, DelayingProxy};
 use crate::support::process::Launch;
+use crate::transactions::by_hand::{Speaks, Txn};
 
 #[test]
 fn records_are_copied_completely_and_once() {
@@ -288,6 +290,11 @@ fn records_keep_their_meaning_in_a_cluster_with_other_schema_ids() {
         std::collections::BTreeSet::from_iter(lines.lines().map(str::to_owned))
     };
     assert_eq!(decoded(&there), decoded(&at));
+    let keeping = format!(
+        "topic copy payments --keep-schema-ids --to {}",
+        target.address()
+    );
+    at.fails(1, &keeping, &["other schema ids"]);
     let copied = places(&there, "payments");
     there.ok_with(&input, &format!("{produce} --partitioner murmur2"));
     assert_eq!(
@@ -365,6 +372,11 @@ fn copy_does_not_guess_the_partitioner() {
     at.fails(1, "topic copy one wide --partitions 8", &["--partitioner"]);
     at.ok("topic copy one wide --partitioner crc32");
     at.ok_with(&keyed(20), "produce one -K :");
+    at.fails(
+        1,
+        "topic copy one wide --partitioner murmur2",
+        &["with crc32"],
+    );
     at.ok("topic copy one wide");
     assert!(places(&at, "wide").values().all(|it| it.len() == 1));
 }
@@ -385,4 +397,53 @@ fn copies_that_start_together_write_each_record_once() {
         at.ok("topic copy orders backup");
         assert_eq!(copied(&at), round * 100);
     }
+}
+
+#[test]
+fn merging_copy_waits_for_the_older_records_behind_an_open_transaction() {
+    let node = TestNode::start(&[]);
+    let (at, mut client) = (Terminal::at(&node), node.connect());
+    at.ok("topic create grown -p 2");
+    let mut txn = Txn::init(&mut client, "payments", Speaks::V2);
+    txn.send(&mut client, "grown", 0, "other").unwrap();
+    at.ok_with("old", "produce grown --key k -p 0");
+    at.ok_with("new", "produce grown --key k -p 1");
+    let mut copy = Command::new(env!("CARGO_BIN_EXE_klamm"))
+        .args("topic copy grown one --partitions 1".split(' '))
+        .env("KLAMM_BOOTSTRAP_SERVER", node.address().to_string())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut said = BufReader::new(copy.stderr.take().unwrap()).lines();
+    assert!(said.any(|line| line.unwrap().contains("the copy waits")));
+    txn.end(&mut client, true);
+    assert!(copy.wait().unwrap().success());
+    assert_eq!(
+        at.ok("consume one --from-beginning -e --key k"),
+        "old\nnew\n"
+    );
+}
+
+#[test]
+fn schema_versions_keep_their_order_whatever_the_order_of_the_records() {
+    let (source, target) = (TestNode::start(&[]), TestNode::start(&[]));
+    let (at, there) = (Terminal::at(&source), Terminal::at(&target));
+    at.ok("topic create counts");
+    for schema in ["\"int\"", "\"long\""] {
+        at.ok_with(schema, "schema register shop.Count -");
+    }
+    for value in ["AAAAAAIC", "AAAAAAEC"] {
+        at.ok_with(
+            &format!(r#"{{"value_base64":"{value}"}}"#),
+            "produce counts --input json",
+        );
+    }
+    at.ok(&format!(
+        "topic copy counts --with-schemas value --to {}",
+        target.address()
+    ));
+    assert_eq!(
+        there.ok("export --only schemas"),
+        at.ok("export --only schemas")
+    );
 }

@@ -20,7 +20,7 @@ use self::membership::Membership;
 use self::pipe::Pipe;
 use self::reading::Reading;
 use self::start::{Start, positions};
-use self::transactions::warn_of_open;
+use self::transactions::{LEFT_OUT, warn_of_open};
 use self::worker::Worker;
 use super::choice::chosen_topics;
 use super::connect::Connect;
@@ -270,8 +270,8 @@ impl ConsumeArgs {
         };
         let has_end = self.has_last_record() || self.end.timeout_ms.is_some();
         if has_end && self.isolation_level.is_none() {
-            let or_else = ", or add --isolation-level read-uncommitted";
-            warn_of_open(&client, &partitions, or_else).await?;
+            let effect = format!("{LEFT_OUT}, or add --isolation-level read-uncommitted");
+            warn_of_open(&client, &partitions, &effect).await?;
         }
         let group = self.membership.group.clone().map(|group| {
             Membership::new(

@@ -13,7 +13,7 @@ use klamm_network::connection::ClientError;
 pub async fn warn_of_open(
     client: &Client,
     partitions: &[TopicPartition],
-    or_else: &str,
+    effect: &str,
 ) -> Result<(), ClientError> {
     // In this order, records that arrive in between do not look like a transaction.
     let all = bounds(client, partitions, IsolationLevel::ReadUncommitted).await?;
@@ -27,8 +27,10 @@ pub async fn warn_of_open(
             count => format!(", and in {}", plural(count as i64, "other partition")),
         };
         note(format!(
-            "warning: a transaction is open in {partition} since offset {latest}{others}, so later records are left out; run the command again when it has ended{or_else}"
+            "warning: a transaction is open in {partition} since offset {latest}{others}, {effect}"
         ));
     }
     Ok(())
 }
+
+pub const LEFT_OUT: &str = "so later records are left out; run the command again when it has ended";

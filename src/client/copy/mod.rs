@@ -146,6 +146,13 @@ impl Run {
         })
     }
 
+    pub fn has_changed_ids(&self) -> bool {
+        self.conversion
+            .schema_ids
+            .as_ref()
+            .is_some_and(|it| it.has_changed)
+    }
+
     /// The offsets of the source that are not read yet.
     pub fn remaining(&self) -> u64 {
         let positions = self.reached.sources.values();

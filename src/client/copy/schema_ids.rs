@@ -30,6 +30,8 @@ pub struct SchemaIds {
     versions: HashMap<(String, i32), (i32, i32)>,
     /// The parts that have schemas, if the user has named them. The others are binary data.
     pub parts: Option<Vec<Part>>,
+    /// Whether a record has got another id.
+    pub(super) has_changed: bool,
     say: fn(String),
 }
 
@@ -54,6 +56,7 @@ impl SchemaIds {
             ids: HashMap::new(),
             versions: HashMap::new(),
             parts: None,
+            has_changed: false,
             say,
         }
     }
@@ -91,7 +94,10 @@ impl SchemaIds {
                 }
                 let (schema, subject, definition) =
                     (schema.clone(), subject.clone(), definition.clone());
-                let registered = Box::pin(self.register(&subject, definition, None, 0)).await;
+                let version = Box::pin(find(&self.source, &subject, &definition))
+                    .await?
+                    .map(|(_, version)| version);
+                let registered = Box::pin(self.register(&subject, definition, version, 0)).await;
                 let (new, _) = registered.map_err(|error| CopyError::NotRegistered(id, error))?;
                 self.ids.insert(key, Meaning::Registered(new, Some(schema)));
                 new
@@ -104,6 +110,7 @@ impl SchemaIds {
         // A GUID follows from the schema, so it is the same in every registry.
         if matches!(id, SchemaId::Number(old) if old != new) {
             set_id(record, part, new);
+            self.has_changed = true;
         }
         Ok(())
     }
@@ -179,7 +186,7 @@ impl SchemaIds {
         for reference in &mut definition.references {
             let referenced = in_context_of(subject, &reference.subject);
             reference.version = self
-                .copy_version(referenced, reference.version, depth + 1)
+                .copy_version(referenced, reference.version, true, depth + 1)
                 .await?;
             reference.subject = self.renamed(&reference.subject);
         }
@@ -196,7 +203,7 @@ impl SchemaIds {
                 .filter(|it| *it < version)
             {
                 match self
-                    .copy_version(subject.to_owned(), earlier, depth + 1)
+                    .copy_version(subject.to_owned(), earlier, false, depth + 1)
                     .await
                 {
                     // No record may need it.
@@ -225,6 +232,7 @@ impl SchemaIds {
         &mut self,
         subject: String,
         version: i32,
+        with_earlier: bool,
         depth: usize,
     ) -> Result<i32, RegistryError> {
         let name = (subject, version);
@@ -239,7 +247,13 @@ impl SchemaIds {
                 .version(&name.0, Version::Number(version))
                 .await?
                 .definition;
-            let copied = Box::pin(self.register(&name.0, definition, None, depth)).await?;
+            let copied = Box::pin(self.register(
+                &name.0,
+                definition,
+                with_earlier.then_some(version),
+                depth,
+            ))
+            .await?;
             self.versions.insert(name.clone(), copied);
         }
         Ok(self.versions[&name].1)

@@ -258,6 +258,22 @@ impl Registry {
         self.change(Method::PUT, &target, body.into()).await
     }
 
+    /// Makes a subject inherit its level again. A registry can only delete all settings of a subject.
+    pub async fn unset_level(&self, subject: &str) -> Result<()> {
+        let mut others = self.config(Some(subject)).await?;
+        others.remove("compatibilityLevel");
+        self.delete_config(Some(subject)).await?;
+        if others.is_empty() {
+            return Ok(());
+        }
+        self.change(
+            Method::PUT,
+            &config_path(Some(subject)),
+            json!(others).to_string().into(),
+        )
+        .await
+    }
+
     /// Removes all settings of a subject, or the global ones.
     pub async fn delete_config(&self, subject: Option<&str>) -> Result<()> {
         let target = config_path(subject);

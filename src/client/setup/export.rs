@@ -220,10 +220,7 @@ impl Exported {
         }
         for ((name, versions), (config, breaking)) in subjects.iter().zip(details) {
             let own = self.level_in(config, &format!("subject {name}"));
-            let level = own
-                .as_deref()
-                .or((!breaking.is_empty()).then_some(&*global));
-            self.text += &text::subject(name, level, versions, &breaking);
+            self.text += &text::subject(name, own.as_deref(), versions, &breaking);
         }
         Ok(())
     }

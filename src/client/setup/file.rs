@@ -203,9 +203,6 @@ fn subject(reader: &mut Reader, entry: Field<'_, '_>, read_schema: &ReadSchema<'
     if OF_VERSION.iter().any(|key| fields.contains_key(key)) {
         versions.extend(version(reader, entry.at, &fields, read_schema));
     }
-    if versions.iter().any(|it| it.is_breaking) && !fields.contains_key("compatibility") {
-        reader.fail(entry.at, "a subject with a `breaking` version needs `compatibility`, which is set again after its registration");
-    }
     SubjectSpec {
         place: reader.place(entry.at),
         compatibility: fields

@@ -12,7 +12,8 @@ use crate::registry::{
 };
 use klamm_schema::{Policy, Schema};
 
-const AT_ONCE: usize = 16;
+/// A registry has no requests for many subjects.
+const AT_ONCE: usize = 32;
 const UNCHECKED: &str = "NONE";
 
 /// A subject, and the position of a version in its declaration.
@@ -110,18 +111,20 @@ impl<'a> Run<'a> {
         name: &str,
         subject: &SubjectSpec,
     ) -> Result<Option<Step>, RegistryError> {
-        let Some(after) = subject.compatibility.clone() else {
-            return Ok(None);
-        };
-        let before = self
-            .registry
-            .level(Some(name), false)
-            .await?
-            .unwrap_or_else(|| "default".into());
-        if before == after {
+        let wanted = subject.compatibility.as_deref();
+        if wanted.is_none() && !subject.versions.iter().any(|it| it.is_breaking) {
             return Ok(None);
         }
-        self.set_level(Some(name), &after).await?;
+        let own = self.registry.level(Some(name), false).await?;
+        // An interrupted run can leave the checks off.
+        let differs = wanted.map_or(own.as_deref() == Some(UNCHECKED), |it| {
+            own.as_deref() != Some(it)
+        });
+        if !differs {
+            return Ok(None);
+        }
+        self.set_own_level(name, wanted).await?;
+        let [before, after] = [own.as_deref(), wanted].map(|it| it.unwrap_or("default").to_owned());
         Ok(Some(Step::new(
             Change::Compatibility {
                 subject: Some(name.into()),
@@ -130,6 +133,14 @@ impl<'a> Run<'a> {
             },
             &subject.place,
         )))
+    }
+
+    async fn set_own_level(&self, subject: &str, level: Option<&str>) -> Result<(), RegistryError> {
+        match level {
+            Some(level) => self.set_level(Some(subject), level).await,
+            None if self.executes => self.registry.unset_level(subject).await,
+            None => Ok(()),
+        }
     }
 
     /// A file that was changed back declares a version that is not the latest one.
@@ -159,13 +170,13 @@ impl<'a> Run<'a> {
         key: Key<'a>,
         definition: &Definition,
     ) -> Result<Registered, RegistryError> {
-        let level = self.setup.subjects[key.0].compatibility.as_deref();
-        let Some(level) = level.filter(|_| self.spec(key).is_breaking) else {
+        if !self.spec(key).is_breaking {
             return self.registry.register(key.0, definition, false).await;
-        };
+        }
+        let level = self.registry.level(Some(key.0), false).await?;
         self.set_level(Some(key.0), UNCHECKED).await?;
         let registered = self.registry.register(key.0, definition, false).await;
-        self.set_level(Some(key.0), level).await?;
+        self.set_own_level(key.0, level.as_deref()).await?;
         registered
     }
 
@@ -261,6 +272,12 @@ impl<'a> Run<'a> {
                                 place,
                             )
                         }));
+                        if is_new && self.spec(*key).is_breaking {
+                            outcome.warnings.push(format!(
+                                "{place}: subject {} has no compatibility check while this version is registered; if the command is interrupted, run it again",
+                                key.0
+                            ));
+                        }
                         self.versions.insert(*key, (number, definition));
                     }
                     Err(error) => outcome

@@ -116,10 +116,13 @@ fn progress(reader: &mut Reader, end: Option<&(&str, Value)>) -> String {
 pub async fn one(console: Arc<Console>, request: Request) -> Result<Response, Error> {
     let [topic, partition, offset] = ["topic", "partition", "offset"].map(|it| request.param(it));
     let unknown = || {
-        let why = "retention or compaction may have removed it";
+        let why =
+            "it may be the marker of a transaction, or retention or compaction has removed it";
         Error::new(
             404,
-            format!("{topic} has no message at offset {offset} of partition {partition}; {why}"),
+            format!(
+                "topic {topic} has no message at offset {offset} of partition {partition}; {why}"
+            ),
         )
     };
     let (partition, offset): (i32, i64) = partition

@@ -49,7 +49,8 @@ fn export_makes_an_empty_registry_equal() {
     at.ok("schema compatibility count --set NONE");
     at.ok_with("\"int\"", "schema register count -");
     at.ok_with("\"string\"", "schema register count -");
-    at.ok("schema compatibility count --set FULL");
+    at.ok("schema compatibility count --reset");
+    at.ok("schema compatibility order --set FULL");
     at.file(
         "p.proto",
         "syntax = \"proto3\";\nmessage P { string s = 1 [json_name = \"a'''b\"]; }\n",
@@ -73,6 +74,11 @@ fn export_makes_an_empty_registry_equal() {
     there.ok_with(&exported, "apply -");
     assert_eq!(there.ok("export"), exported);
     assert_eq!(there.ok_with(&exported, "apply -"), MATCHES);
+
+    // As after an interruption.
+    there.ok("schema compatibility count --set NONE");
+    there.ok_with(&exported, "apply -");
+    assert_eq!(there.ok("export"), exported);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use self::progress::{Progress, Stored};
 use crate::connect::{Connect, RegistryOptions, TargetRegistry, existing_topic};
-use crate::consume::transactions::warn_of_open;
+use crate::consume::transactions::{LEFT_OUT, warn_of_open};
 use crate::error::{CliError, Result};
 use crate::filter::FilterOptions;
 use crate::output::{Format, note};
@@ -148,6 +148,25 @@ impl Copy {
         let name = self.target.as_ref().unwrap_or(&source.name);
         let (target, other_cluster) =
             target::open(&here, &there, &source, name, self.partitions).await?;
+        let mut progress = Progress::new(
+            &source,
+            &target,
+            other_cluster.clone(),
+            &self.filter.criteria(),
+        )?;
+        let Stored {
+            mut checkpoint,
+            producer: earlier,
+            rows,
+        } = progress.stored(&here).await?;
+        if self.keep_schema_ids && progress.has_changed_ids {
+            return Err(CliError::failed_with_tip(
+                format!(
+                    "an earlier run has given the records in {name} other schema ids, so the registries differ"
+                ),
+                "leave out --keep-schema-ids, or copy to a new topic",
+            ));
+        }
         let mut conversion = Conversion {
             selection,
             schema_ids: None,
@@ -173,18 +192,13 @@ impl Copy {
         if conversion.source_partitions != conversion.target_partitions {
             conversion.partitioner = self
                 .partitioner
-                .for_copy((&here, &source), (&there, &target))
+                .for_copy(progress.partitioner, (&here, &source), (&there, &target))
                 .await?;
+            progress.partitioner = conversion.partitioner;
         } else if conversion.schema_ids.is_some() {
             conversion.partitioner = self.partitioner.of(&here, &source).await.partitioner;
         }
 
-        let progress = Progress::new(&source, &target, other_cluster, &self.filter.criteria())?;
-        let Stored {
-            mut checkpoint,
-            producer: earlier,
-            rows,
-        } = progress.stored(&here).await?;
         let takeover = take_over(&there, name, &partitions(&target), earlier).await?;
         if earlier.is_some() && !takeover.is_inherited {
             note(format!(
@@ -197,7 +211,10 @@ impl Copy {
             }
             checkpoint.targets.entry(to.partition).or_insert(log.latest);
         }
-        let ours = self.read_source(&here, &source, &mut checkpoint).await?;
+        let merges = conversion.source_partitions != conversion.target_partitions;
+        let ours = self
+            .read_source(&here, &source, merges, &mut checkpoint)
+            .await?;
         let theirs = Side {
             client: there.clone(),
             bounds: takeover.bounds,
@@ -238,10 +255,19 @@ impl Copy {
         &self,
         here: &Arc<Client>,
         source: &Topic,
+        merges: bool,
         checkpoint: &mut Checkpoint,
     ) -> Result<Side> {
-        let (all, isolation) = (partitions(source), IsolationLevel::ReadCommitted);
-        warn_of_open(here, &all, "").await?;
+        let all = partitions(source);
+        // A record that an open transaction holds back can be older than those of its key in another partition.
+        let (isolation, effect) = match merges {
+            true => (
+                IsolationLevel::ReadUncommitted,
+                "so the copy waits until it has ended",
+            ),
+            false => (IsolationLevel::ReadCommitted, LEFT_OUT),
+        };
+        warn_of_open(here, &all, effect).await?;
         let bounds = bounds(here, &all, isolation).await?;
         let firsts = match self.filter.since {
             Some(since) => offsets_at(here, &all, since, isolation).await?,
@@ -375,6 +401,7 @@ impl Job {
     }
 
     async fn settle(&mut self) -> Result<Option<Checkpoint>> {
+        self.progress.has_changed_ids |= self.run.has_changed_ids();
         let error = match self.run.settle().await {
             Err(CopyError::Rejected(error))
                 if self.is_inherited

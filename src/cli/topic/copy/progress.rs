@@ -3,6 +3,7 @@
 //! The offset of each source partition has the metadata `TARGET-OFFSETS SOURCE-ID TARGET-ID`, followed by `PRODUCER-ID EPOCH`
 //! while batches of that producer may be under way. The partitions of the target are dealt out to those of the source in
 //! turn. The offset in the partition of the same number is `OFFSET`, and each further one `,PARTITION:OFFSET`.
+//! The last words can be `hash:NAME`, the partitioner that has placed keys, and `ids:changed`.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +14,7 @@ use klamm_client::Client;
 use klamm_client::copy::Checkpoint;
 use klamm_client::metadata::Topic;
 use klamm_client::producer::Identity;
+use klamm_client::producer::Partitioner;
 use klamm_client::search::Criteria;
 use klamm_protocol::conditional_commit::CHANGED_MEANWHILE;
 
@@ -20,6 +22,7 @@ use crate::error::{CliError, Result};
 
 /// So many offsets fit into the default of `offset.metadata.max.bytes`.
 const TARGETS_PER_SOURCE: usize = 150;
+const CHANGED_IDS: &str = "ids:changed";
 
 pub struct Progress {
     group: String,
@@ -29,6 +32,9 @@ pub struct Progress {
     counts: (usize, usize),
     /// Their topic ids. A topic that was deleted and created again is a different one.
     ids: String,
+    /// How earlier runs and this one have converted records. Later runs must do the same.
+    pub partitioner: Option<Partitioner>,
+    pub has_changed_ids: bool,
 }
 
 /// What earlier runs have committed.
@@ -68,6 +74,8 @@ impl Progress {
             target: target.name.clone(),
             counts,
             ids: format!("{} {}", source.id, target.id),
+            partitioner: None,
+            has_changed_ids: false,
         })
     }
 
@@ -82,7 +90,7 @@ impl Progress {
         )
     }
 
-    pub async fn stored(&self, here: &Client) -> Result<Stored> {
+    pub async fn stored(&mut self, here: &Client) -> Result<Stored> {
         let (mut checkpoint, mut producer, mut rows) = (Checkpoint::default(), None, Rows::new());
         for (partition, committed) in here.committed_offsets(&self.group).await? {
             rows.insert(
@@ -98,9 +106,17 @@ impl Progress {
                     .sources
                     .insert(partition.partition, committed.offset);
                 checkpoint.targets.extend(targets);
-                if let Some((id, epoch)) = rest.trim_start().split_once(' ') {
-                    producer = id.parse().ok().zip(epoch.parse().ok());
+                let words = Vec::from_iter(rest.split_whitespace());
+                if let [id, epoch, ..] = words[..]
+                    && let (Ok(id), Ok(epoch)) = (id.parse(), epoch.parse())
+                {
+                    producer = Some((id, epoch));
                 }
+                let hash = words.iter().find_map(|it| it.strip_prefix("hash:"));
+                self.partitioner = Partitioner::ALL
+                    .into_iter()
+                    .find(|it| Some(it.name()) == hash);
+                self.has_changed_ids |= words.contains(&CHANGED_IDS);
             }
         }
         let before = (checkpoint.sources.len(), checkpoint.targets.len());
@@ -164,7 +180,9 @@ impl Progress {
     }
 
     fn rows(&self, checkpoint: &Checkpoint, producer: Option<&Identity>) -> Rows {
-        let producer = producer.map_or_else(String::new, |it| format!(" {} {}", it.id, it.epoch));
+        let mut last = producer.map_or_else(String::new, |it| format!(" {} {}", it.id, it.epoch));
+        last.extend(self.partitioner.map(|it| format!(" hash:{}", it.name())));
+        last.extend(self.has_changed_ids.then(|| format!(" {CHANGED_IDS}")));
         let offsets = checkpoint.sources.iter().map(|(number, offset)| {
             let targets = (*number..self.counts.1 as i32).step_by(self.counts.0);
             let targets = String::from_iter(targets.map(|it| match checkpoint.targets[&it] {
@@ -173,7 +191,7 @@ impl Progress {
             }));
             (
                 TopicPartition::new(&*self.source, *number),
-                (*offset, format!("{targets} {}{producer}", self.ids)),
+                (*offset, format!("{targets} {}{last}", self.ids)),
             )
         });
         offsets.collect()

@@ -133,6 +133,8 @@ async fn create(
             ));
             Ok(())
         }
+        // Another run has created it.
+        Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(()),
         Err(ClientError::Refused { code, message, .. }) => Err(CliError::failed_with_tip(
             format!(
                 "cannot create topic {name} like {}: {}",
