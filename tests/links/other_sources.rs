@@ -154,9 +154,11 @@ fn gap_at_the_end_is_named_with_a_remedy_that_works() {
         "{status}"
     );
     target.at.ok("link status old --group g");
-    for command in [
-        "promote old --dry-run --quiet-for 0",
-        "verify old --timeout 2",
+    let for_readers =
+        "write one more record to this partition, or to its original if it is a mirror";
+    for (command, remedy) in [
+        ("promote old --dry-run --quiet-for 0", remedy),
+        ("verify old --timeout 2", for_readers),
     ] {
         let ran = target.at.run(&format!("link {command}"));
         let said = ran.stdout + &ran.stderr;
@@ -167,7 +169,7 @@ fn gap_at_the_end_is_named_with_a_remedy_that_works() {
     for command in ["consume t --from-beginning -e", &copy] {
         let ran = source.at.run(&format!("{command} --timeout 2"));
         assert!(
-            ran.code == Some(1) && ran.stderr.contains(remedy),
+            ran.code == Some(1) && ran.stderr.contains(for_readers),
             "{ran:?}"
         );
     }

@@ -15,18 +15,18 @@ use klamm_network::connection::ClientError;
 pub const PATIENT_WAIT: Duration = Duration::from_secs(5);
 
 /// Nothing in the protocol tells the two causes apart, but a later record proves a gap.
-const REMEDY: &str = "If it reads them from tiered storage, wait. If compaction has removed them, write one more record to this partition at the source";
+const REMEDY: &str = "If it reads them from tiered storage, wait. If compaction has removed them, write one more record to this partition";
 
 /// For a partition whose fetches stay empty below its `end`.
 pub fn no_records_from(offset: Offset, end: Offset) -> String {
     format!(
-        "the source ends at offset {end}, but sends no records from offset {offset} on. {REMEDY}"
+        "the source ends at offset {end}, but sends no records from offset {offset} on. {REMEDY} at the source"
     )
 }
 
 /// Whether a problem that a node reports is [`no_records_from`].
 pub fn is_no_records(problem: &str) -> bool {
-    problem.ends_with(REMEDY)
+    problem.contains(REMEDY)
 }
 
 /// Whether a response lacks records that exist at `offset`. The broker may still be downloading them from its
@@ -45,12 +45,9 @@ pub(crate) fn error(
     offset: Offset,
     data: &PartitionData,
 ) -> ClientError {
-    let (end, remedy) = (
-        data.high_watermark,
-        REMEDY.trim_end_matches(" at the source"),
-    );
+    let end = data.high_watermark;
     let why = format!(
-        "it ends at offset {end}, but its broker sends no records from offset {offset} on. {remedy}"
+        "it ends at offset {end}, but its broker sends no records from offset {offset} on. {REMEDY}, or to its original if it is a mirror"
     );
     ClientError::refused_with(
         format!("partition {partition}"),
