@@ -25,8 +25,9 @@ fn each_record_is_uploaded_once_and_counts_once_for_the_size() {
     for start in (0..140).step_by(35) {
         write(&mut site.client, "t", start..start + 35);
         site.restart();
+        // After two interrupted commits in a row, the leader rightly holds all objects that it finds.
+        site.await_offset("t", LAST_UPLOADED, start + 34);
     }
-    site.await_offset("t", LAST_UPLOADED, 139);
     await_objects(&directory, ".manifest", 1);
     let local = site.bucket()["topics"][0]["local_bytes"].as_u64();
     eventually("no second copy", || {
