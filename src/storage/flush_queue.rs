@@ -50,6 +50,8 @@ struct Work<L> {
     marks: Vec<Arc<L>>,
     /// The journal must be created or removed, or needs space.
     upkeep: bool,
+    /// The old records of the journal must be wiped.
+    sweep: bool,
     stopped: bool,
 }
 
@@ -73,6 +75,7 @@ pub(super) enum Background<L> {
     Hints(Vec<Hint>),
     Marks(Vec<Arc<L>>),
     Upkeep,
+    Sweep,
 }
 
 impl<L> FlushQueue<L> {
@@ -89,6 +92,7 @@ impl<L> FlushQueue<L> {
                 gave_hints: false,
                 marks: Vec::new(),
                 upkeep: false,
+                sweep: false,
                 stopped: false,
             }),
             urgent: Condvar::new(),
@@ -214,6 +218,12 @@ impl<L> FlushQueue<L> {
         self.background.notify_one();
     }
 
+    /// Requests that the old records of the journal are wiped.
+    pub fn push_sweep(&self) {
+        self.work.lock().sweep = true;
+        self.background.notify_one();
+    }
+
     /// Stops the threads after the urgent work. Discards background work: a clean shutdown syncs
     /// everything itself.
     pub fn stop(&self) {
@@ -224,6 +234,7 @@ impl<L> FlushQueue<L> {
         work.backlog = 0;
         work.marks.clear();
         work.upkeep = false;
+        work.sweep = false;
         self.urgent.notify_one();
         self.background.notify_one();
     }
@@ -254,13 +265,16 @@ impl<L> Work<L> {
         if !self.marks.is_empty() {
             return Some(Background::Marks(std::mem::take(&mut self.marks)));
         }
-        let syncs_wait = self.upkeep || !self.background.is_empty();
+        let syncs_wait = self.upkeep || self.sweep || !self.background.is_empty();
         self.gave_hints = !(self.hints.is_empty() || (self.gave_hints && syncs_wait));
         if self.gave_hints {
             return Some(Background::Hints(self.take_hints()));
         }
         if std::mem::take(&mut self.upkeep) {
             return Some(Background::Upkeep);
+        }
+        if std::mem::take(&mut self.sweep) {
+            return Some(Background::Sweep);
         }
         let count = match self.background.len() {
             0 => return None,

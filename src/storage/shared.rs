@@ -41,6 +41,8 @@ pub(super) struct Flusher {
     /// A file that reports the failed writes of its whole file system. Without one, each log is
     /// synced alone.
     pub witness: Mutex<Option<Arc<dyn DiskFile>>>,
+    /// Held while the journal is wiped, so that no further records become old meanwhile.
+    pub wiping: DiskMutex<()>,
 }
 
 impl Flusher {
@@ -50,6 +52,7 @@ impl Flusher {
             queue: FlushQueue::new(),
             journal: Journal::default(),
             witness: Mutex::default(),
+            wiping: DiskMutex::default(),
         })
     }
 }

@@ -7,7 +7,8 @@
 //!   may first wait for the producers of the previous one ([`gathering`]).
 //! - **Background** (second thread): syncs the segments of logs that rolled a segment, whose
 //!   `flush.ms` has passed, or whose recovery point is to be checkpointed; keeps space free in the
-//!   journal ([`upkeep`]); records which logs wait for the disk ([`marks`]).
+//!   journal ([`upkeep`]); wipes its old records ([`wiping`]); records which logs wait for the disk
+//!   ([`marks`]).
 //! - **Hints**, also in the background: write-back of new bytes, to keep later syncs short,
 //!   and space reservations after the end of the log.
 //!
@@ -22,6 +23,7 @@ mod marks;
 mod segments;
 mod syncers;
 mod upkeep;
+mod wiping;
 
 use std::time::Instant;
 
@@ -36,6 +38,7 @@ use klamm_base::ids::Offset;
 
 pub(super) use segments::{patiently, sync};
 pub(super) use upkeep::forget;
+pub(super) use wiping::{SWEEP_INTERVAL_MS, request_sweep, wipe_journal};
 
 /// The main loop of the first thread. Returns when the queue is stopped.
 pub(super) fn run_group_commit(flusher: &Flusher) {
@@ -78,6 +81,7 @@ fn perform(flusher: &Flusher, work: Background<LogShared>) {
         Background::Hints(hints) => Hint::follow_all(hints),
         Background::Marks(logs) => marks::run(flusher, logs),
         Background::Upkeep => upkeep::run(flusher),
+        Background::Sweep => wiping::sweep(flusher),
         Background::Sync(logs) => {
             let dequeue = LogShared::dequeue_background;
             for (log, synced) in sync_each(flusher, &logs, BACKGROUND_BURST, dequeue) {

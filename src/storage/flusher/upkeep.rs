@@ -41,7 +41,7 @@ fn create_journal(flusher: &Flusher) {
 }
 
 /// Syncs the segments of these logs, so that they no longer need their rounds.
-fn free_space(
+pub(super) fn free_space(
     flusher: &Flusher,
     due: Vec<(LogKey, Weak<LogShared>)>,
 ) -> Result<(), DirectoryOffline> {
@@ -69,7 +69,7 @@ pub(super) fn abandon(flusher: &Flusher, error: &io::Error) {
 
 /// Syncs the segments of all logs in the journal, and removes it. If that is impossible, the
 /// directory goes offline: truncated records could return.
-fn remove(flusher: &Flusher) -> Result<(), DirectoryOffline> {
+pub(super) fn remove(flusher: &Flusher) -> Result<(), DirectoryOffline> {
     let (disk, path) = (&**flusher.directory.disk(), flusher.directory.path());
     let sync = |log: &Arc<LogShared>| {
         let _ = sync(log);

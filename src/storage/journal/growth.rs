@@ -56,6 +56,7 @@ impl<L> Journal<L> {
         current.size = size;
         self.shape.lock().0 = size;
         self.ring.lock().grow_to(size / unit - 1);
+        self.contents.lock().grow_to(size / unit - 1);
         self.assert_invariants(Some(current));
     }
 }

@@ -23,15 +23,19 @@
 //! 6. A round begins after the previous one is durable. So only the last one can be incomplete
 //!    ([`Journal::assert_invariants`]).
 //! 7. A log uses the journal only after its directory and topic id are durable. The group commit asserts it.
+//! 8. Records are overwritten with zeros only when recovery no longer reads their round
+//!    (test `journal_survives_a_power_failure_at_every_disk_change`).
 //!
 //! A start, a clean stop and the removal of the file invalidate all rounds; each of them syncs the
-//! segments first.
+//! segments first. Records that recovery no longer needs do not stay in the file ([`wiping`]).
 
+mod contents;
 pub mod format;
 mod growth;
 pub mod replay;
 mod ring;
 mod round;
+mod wiping;
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -41,6 +45,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
+use self::contents::Contents;
 use self::format::{Blocks, FileHeader, LogKey, RoundBuffer};
 use self::ring::Ring;
 pub(super) use self::round::{NotWritten, Round};
@@ -71,6 +76,8 @@ pub(super) struct Journal<L> {
     /// Held while a round is built and written.
     file: DiskMutex<Option<JournalFile>>,
     ring: Mutex<Ring<Weak<L>>>,
+    /// Changed only with the lock of `file`.
+    contents: Mutex<Contents>,
     /// The size and the unit of the file, for metrics, which must not wait for a round.
     shape: Mutex<(u64, usize)>,
     /// Sequence number of the round that is being written, or of the next one.
@@ -102,6 +109,7 @@ impl<L> Default for Journal<L> {
             wanted: AtomicU64::new(NOT_CONFIGURED),
             file: DiskMutex::default(),
             ring: Mutex::new(Ring::new(0, 0)),
+            contents: Mutex::default(),
             shape: Mutex::default(),
             written: AtomicU64::new(0),
             waits: AtomicU64::new(0),
@@ -204,18 +212,32 @@ impl<L> Journal<L> {
     }
 
     /// Uses the existing file of a directory, if there is one. All segments are synced, so its
-    /// rounds become invalid.
+    /// rounds become invalid, and their records [old](Self::wipe_old).
     pub fn open(&self, disk: &dyn Disk, dir: &Path) -> Result<(), FileError> {
         let path = dir.join(FILE_NAME);
+        // An interrupted `replay::retain` leaves records in this file.
+        let unfinished = path.with_extension("tmp");
+        if disk.exists(&unfinished) {
+            let removed = disk.remove_file(&unfinished);
+            (removed.and_then(|()| disk.sync_dir(dir)))
+                .map_err(FileError::io("remove", &unfinished))?;
+        }
         if !disk.exists(&path) {
             return Ok(());
         }
         let file = disk
             .open(&path, OpenMode::Durable)
             .map_err(FileError::io("open", &path))?;
-        let size = file.len().map_err(FileError::io("read", &path))?;
-        self.begin(file, size)
-            .map_err(FileError::io("write", &path))
+        let len = file.len().map_err(FileError::io("read", &path))?;
+        // A part of a block at the end could never be overwritten.
+        let unit = file.write_unit() as u64;
+        let size = if len > unit { len / unit * unit } else { len };
+        let begun = self.begin(file.clone(), size, Contents::inherited);
+        let cut = || match size < len {
+            true => file.set_len(size).and_then(|()| file.sync_data()),
+            false => Ok(()),
+        };
+        (begun.and_then(|()| cut())).map_err(FileError::io("write", &path))
     }
 
     /// Creates the file unless it exists, is not wanted, or has failed before. Returns whether
@@ -241,7 +263,7 @@ impl<L> Journal<L> {
         disk.rename(&aside, &path)
             .map_err(FileError::io("rename", &aside))?;
         disk.sync_dir(dir).map_err(FileError::io("sync", dir))?;
-        self.begin(file, size)
+        self.begin(file, size, Contents::blank)
             .map_err(FileError::io("write", &path))?;
         tracing::info!(path = %path.display(), size, "created the journal of a log directory");
         Ok(true)
@@ -274,29 +296,32 @@ impl<L> Journal<L> {
         Ok(file)
     }
 
-    fn begin(&self, file: Arc<dyn DiskFile>, size: u64) -> io::Result<()> {
+    fn begin(
+        &self,
+        file: Arc<dyn DiskFile>,
+        size: u64,
+        contents: fn(u64) -> Contents,
+    ) -> io::Result<()> {
         let opened = JournalFile::begin(file, size)?;
         let blocks = (size / opened.unit as u64).saturating_sub(1);
         let mut current = self.file.lock();
         *self.ring.lock() = Ring::new(blocks, self.written.load(Ordering::Relaxed));
+        *self.contents.lock() = contents(blocks);
         *self.shape.lock() = (size, opened.unit);
         *current = Some(opened);
         self.assert_invariants(current.as_ref());
         Ok(())
     }
 
-    /// Invalidates all rounds at a clean stop.
+    /// Invalidates all rounds at a clean stop, and overwrites their records.
     pub fn close(&self) -> io::Result<()> {
-        match self.file.lock().take() {
-            Some(JournalFile { file, size, .. }) => write_header(
-                &*file,
-                FileHeader {
-                    id: Uuid::nil(),
-                    size,
-                },
-            ),
-            None => Ok(()),
-        }
+        let mut current = self.file.lock();
+        let Some(closed) = current.take() else {
+            return Ok(());
+        };
+        let (id, size) = (Uuid::nil(), closed.size);
+        write_header(&*closed.file, FileHeader { id, size })?;
+        self.wipe_all(&closed)
     }
 
     /// Begins the next round; `None` if there is no journal. Waits for the previous round.
@@ -407,6 +432,7 @@ impl<L> Journal<L> {
                 *file = None;
                 *self.shape.lock() = (0, 0);
                 *self.ring.lock() = Ring::new(0, next);
+                *self.contents.lock() = Contents::default();
                 self.assert_invariants(None);
                 let path = dir.join(FILE_NAME);
                 let removed = disk

@@ -115,6 +115,11 @@ impl<L: Clone> Ring<L> {
         self.next - self.rounds.len() as u64
     }
 
+    /// The oldest round that a recovery would read now.
+    pub fn recovered_from(&self) -> u64 {
+        self.recovered_from
+    }
+
     /// Where a round of `blocks` blocks can be written; `None` if the journal is full.
     pub fn place(&self, blocks: u64) -> Option<u64> {
         let tail = self.rounds.front().map(|round| round.start);

@@ -87,8 +87,11 @@ impl<'a, L> Round<'a, L> {
         };
         let bytes = round.finish(*id, sequence, oldest);
         // The first block of the file is its header.
-        file.write_all_at(&[IoSlice::new(bytes)], (start + 1) * *unit as u64)
-            .map_err(NotWritten::Failed)?;
+        let written = file.write_all_at(&[IoSlice::new(bytes)], (start + 1) * *unit as u64);
+        // A failed write may leave new records, or old ones.
+        let has_records = !self.logs.is_empty() || written.is_err();
+        (self.journal.contents.lock()).written(start..start + blocks, has_records);
+        written.map_err(NotWritten::Failed)?;
         let logs = self.logs.drain(..);
         let mut ring = self.journal.ring.lock();
         debug_assert_eq!(ring.next(), sequence, "two rounds were written at once");

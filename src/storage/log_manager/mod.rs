@@ -35,6 +35,7 @@ use self::dirs::AsideLog;
 use self::known::{Known, KnownLogs};
 use self::stop_marker::LastRun;
 use super::directory::{LogDirectory, OfflineListener};
+use super::flusher;
 use super::loader::LastStop;
 use super::log::{Log, LogSettings};
 use super::recovery::Loss;
@@ -101,6 +102,7 @@ pub struct LogManager {
     /// Makes the directory names of deleted logs unique.
     renames: AtomicU64,
     last_tick: AtomicI64,
+    last_sweep: AtomicI64,
     moves: moves::Moves,
 }
 
@@ -358,8 +360,8 @@ impl LogManager {
     }
 
     /// Regular maintenance: updates the free disk space, flushes logs according to `flush.ms`,
-    /// retries failed deletions and removes files whose `file.delete.delay.ms` has passed. Removing
-    /// files blocks on the disk.
+    /// has the journals swept, retries failed deletions and removes files whose
+    /// `file.delete.delay.ms` has passed. Removing files blocks on the disk.
     pub fn tick(&self, now: TimestampMs) {
         let was_clock_set_back = now < self.last_tick.swap(now, Ordering::Relaxed);
         let known = self.known.lock();
@@ -372,6 +374,11 @@ impl LogManager {
             }
         }
         drop(known);
+        let since_sweep = now.saturating_sub(self.last_sweep.load(Ordering::Relaxed));
+        if !(0..flusher::SWEEP_INTERVAL_MS).contains(&since_sweep) {
+            self.last_sweep.store(now, Ordering::Relaxed);
+            (self.dirs.iter()).for_each(|dir| flusher::request_sweep(&dir.flusher));
+        }
         self.finish_deletions(now);
         for directory in self
             .directories()

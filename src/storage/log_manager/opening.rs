@@ -89,6 +89,7 @@ impl LogManager {
             undeleted: DiskMutex::default(),
             renames: AtomicU64::new(0),
             last_tick: AtomicI64::new(now),
+            last_sweep: AtomicI64::new(now),
             moves: Default::default(),
         };
         let (mut logs, mut known, mut unusable) =
@@ -403,7 +404,9 @@ fn begin_journal(
         logs().for_each(|log| log.all_synced());
     }
     if last_run.kept_all_writes() || are_all || !has_journal {
-        return flusher.journal.open(disk, path);
+        flusher.journal.open(disk, path)?;
+        flusher::request_sweep(flusher);
+        return Ok(());
     }
     // The next start completes the other logs. Until then there is no journal.
     let opened: BTreeSet<_> = logs().filter_map(|log| log.journal_key()).collect();

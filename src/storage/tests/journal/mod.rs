@@ -26,7 +26,7 @@ fn seeds() -> Range<u64> {
 fn random_step(random: &mut Random, scale: usize) -> Step {
     let log = random.below(LOGS as u64) as i32;
     let by = random.below(12) as Offset;
-    match random.below(40) {
+    match random.below(44) {
         0..14 => Step::Append {
             log,
             size: scale * random.pick(&[0, 10, 100, 400]),
@@ -45,6 +45,8 @@ fn random_step(random: &mut Random, scale: usize) -> Step {
         35 => Step::Checkpoint,
         36 => Step::CleanStop,
         37 => Step::Crash { power: None },
+        38..41 => Step::Sweep,
+        41 => Step::Wipe,
         _ => Step::Crash {
             power: Some(random.below(1 << 40)),
         },
@@ -84,8 +86,10 @@ fn journal_survives_a_power_failure_at_every_disk_change() {
         append(1, 300),
         append(2, 10),
         Step::Flush,
+        Step::Sweep,
         append(0, 500),
         Step::Flush,
+        Step::Sweep,
         Step::Truncate { log: 0, by: 2 },
         append(0, 20),
         Step::Flush,
@@ -106,6 +110,7 @@ fn journal_survives_a_power_failure_at_every_disk_change() {
         Step::Flush,
         append(1, 40),
         Step::Flush,
+        Step::Wipe,
     ];
     let changes = {
         let mut world = World::new();

@@ -46,6 +46,10 @@ pub enum Step {
         same_topic: bool,
     },
     Checkpoint,
+    /// Wipes the records that the previous sweep has found in the journal.
+    Sweep,
+    /// Wipes all records of the journal.
+    Wipe,
     CleanStop,
     Crash {
         power: Option<u64>,
@@ -239,6 +243,18 @@ impl World {
                 self.manager().checkpoint_log_start_offsets();
                 self.manager().flush_pending();
             }
+            Step::Sweep => {
+                self.manager().flushers().for_each(flusher::request_sweep);
+                self.manager().flush_pending();
+            }
+            Step::Wipe => {
+                let flusher = self.manager().flushers().next().unwrap();
+                let wiped = flusher::wipe_journal(flusher);
+                if !self.disk.has_stopped() {
+                    assert!(wiped.unwrap(), "{}", self.story());
+                    self.assert_no_record_in_journal();
+                }
+            }
             Step::CleanStop => {
                 let logs = std::mem::take(&mut self.logs).into_values();
                 let owners: Vec<_> = logs.map(parking_lot::Mutex::new).collect();
@@ -248,6 +264,7 @@ impl World {
                 let logs = owners.into_iter().map(parking_lot::Mutex::into_inner);
                 self.logs = logs.map(|log| (log.partition().partition, log)).collect();
                 if is_clean {
+                    self.assert_no_record_in_journal();
                     self.crash(None, &before);
                 }
             }
@@ -258,6 +275,12 @@ impl World {
             self.crash(Some(self.values * 31 + 7), &before);
         }
         self.check();
+    }
+
+    fn assert_no_record_in_journal(&self) {
+        let bytes = self.disk.durable_contents(Path::new("/a/journal")).unwrap();
+        let has_value = String::from_utf8_lossy(&bytes).contains("xxxxxxxx");
+        assert!(!has_value, "{}", self.story());
     }
 
     pub fn append(&mut self, n: i32, size: usize) {
@@ -284,6 +307,8 @@ impl World {
             |seed| power.map_or(Crash::Process, |power| Crash::Power { seed: power + seed });
         self.disk.crash(crash(0));
         self.boot += u32::from(power.is_some());
+        let replay = Replay::read(&self.disk, Path::new("/a")).unwrap();
+        assert!(!replay.is_damaged(), "{}", self.story());
         for seed in 1.. {
             let Some(changes) = self.interruptions.pop() else {
                 break;
