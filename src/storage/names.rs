@@ -226,6 +226,13 @@ pub fn partition_of_stray(name: &str) -> Option<i32> {
     log.rsplit_once('-')?.1.parse().ok()
 }
 
+/// The log in the directory name of a deleted or set-aside log, and whether its topic may have been
+/// shortened.
+pub(crate) fn log_of_renamed(name: &str) -> Option<(TopicPartition, bool)> {
+    let (log, _) = name.rsplit_once('.')?;
+    Some((parse_log_name(log)?, name.len() >= NAME_MAX))
+}
+
 /// A directory that exists only during a move between log directories. Its name contains the ID of
 /// the move's other log directory. Unlike Kafka's `-future`, a copy is no valid log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,7 +4,7 @@
 //! and the stored one trails further. So every truncation keeps its records.
 //!
 //! ```text
-//! set-aside/<time>.<n>/records.json                 partition, offsets and time
+//! set-aside/<time>.<n>/records.json                 partition, topic ID, offsets and time
 //! set-aside/<time>.<n>/topic-partition/<offset>.log   record batches, as in a segment
 //! ```
 //!
@@ -21,7 +21,8 @@ use serde::{Deserialize, Serialize};
 use super::file_error::FileError;
 use super::names::{FileKind, FileState, SET_ASIDE, SegmentFile, log_dir_name};
 use klamm_base::disk::{Disk, OpenMode, Space};
-use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
+use klamm_base::ids::{Offset, TimestampMs, TopicId, TopicPartition};
+use klamm_base::metadata::uuid64;
 use klamm_base::tasks::DiskMutex;
 
 const DESCRIPTION: &str = "records.json";
@@ -38,6 +39,8 @@ const STEP: u64 = 1 << 20;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetAsideRecords {
     pub partition: TopicPartition,
+    /// `None` if the log had none, or if release 0.6 or an earlier one has set the records aside.
+    pub topic_id: Option<TopicId>,
     pub offsets: Range<Offset>,
     /// The high watermark of the replica before the truncation.
     pub high_watermark: Offset,
@@ -61,6 +64,8 @@ impl SetAsideRecords {
 #[serde(rename_all = "camelCase")]
 struct Description {
     topic: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic_id: Option<String>,
     partition: i32,
     start_offset: Offset,
     end_offset: Offset,
@@ -75,6 +80,7 @@ impl Description {
         SetAsideRecords {
             path: dir.join(log_dir_name(&partition)),
             partition,
+            topic_id: self.topic_id.as_deref().and_then(uuid64::parse),
             offsets: self.start_offset..self.end_offset,
             high_watermark: self.high_watermark,
             bytes: self.bytes,
@@ -86,6 +92,7 @@ impl Description {
 /// What a truncation is about to remove.
 pub(super) struct Cut<'a> {
     pub partition: &'a TopicPartition,
+    pub topic_id: Option<TopicId>,
     pub offsets: Range<Offset>,
     pub high_watermark: Offset,
     pub pieces: Vec<Piece>,
@@ -126,6 +133,11 @@ impl SetAside {
         self.all.lock().clone()
     }
 
+    /// Stops listing the records at `path`, whose files were removed.
+    pub fn forget(&self, path: &Path) {
+        self.all.lock().retain(|kept| kept.path != path);
+    }
+
     /// Finds the records that earlier processes have set aside. Unreadable ones are left alone.
     pub fn load(&self, disk: &dyn Disk, directory: &Path) {
         let root = directory.join(SET_ASIDE);
@@ -159,6 +171,7 @@ impl SetAside {
             .map(|piece| piece.bytes.end - piece.bytes.start);
         let description = Description {
             topic: cut.partition.topic.to_string(),
+            topic_id: cut.topic_id.map(uuid64::to_string),
             partition: cut.partition.partition,
             start_offset: cut.offsets.start,
             end_offset: cut.offsets.end,
@@ -316,6 +329,7 @@ mod tests {
         const MIB: u64 = 1 << 20;
         let records = |expires, high_watermark| SetAsideRecords {
             partition: TopicPartition::new("t", 0),
+            topic_id: None,
             offsets: 5..10,
             high_watermark,
             path: PathBuf::new(),

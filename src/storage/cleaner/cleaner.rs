@@ -263,13 +263,13 @@ fn size_of(segment: &Segment) -> SegmentSize {
 
 /// Whether the map contains all keys of the batches read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mapped {
+pub(crate) enum Mapped {
     Wholly,
     Partly,
 }
 
 /// Why a scan over batches stopped early.
-pub(super) enum Stop {
+pub(crate) enum Stop {
     Bad(BadReason),
     Clean(CleanError),
 }
@@ -301,7 +301,7 @@ impl From<CleanError> for Stop {
 
 /// Calls `visit` with the batches of a segment from `position` on while it returns `Wholly`.
 /// If the log was truncated meanwhile, damaged or missing data only aborts the compaction.
-pub(super) fn each_batch(
+pub(crate) fn each_batch(
     owner: &dyn LogOwner,
     view: &CleanerView,
     segment: &Segment,

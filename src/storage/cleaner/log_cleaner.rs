@@ -33,6 +33,8 @@ use klamm_base::time::{Clock, Mono};
 const STRIDE: u64 = 256 << 10;
 /// Longest pause while nothing may be deleted. After a start, that ends within moments.
 const RECHECK_TIME: Duration = Duration::from_secs(1);
+/// Longest wait of [`LogCleaner::preempt`]. A compaction ends within moments, but a repair goes on.
+const PREEMPTION_TIME: Duration = Duration::from_secs(2);
 
 /// The cleaner's state, for metrics.
 #[derive(Clone, Debug, Default)]
@@ -68,6 +70,8 @@ pub struct LogCleaner {
     clock: Clock,
     config: Mutex<CleanerConfig>,
     state: Mutex<State>,
+    /// Notified when a log is no longer in progress.
+    released: Condvar,
     /// Held while a thread searches for the filthiest log.
     grabbing: Mutex<()>,
     throttle: Mutex<Throttle>,
@@ -112,6 +116,8 @@ impl Hash for ThisLog {
 #[derive(Default)]
 struct State {
     in_progress: HashSet<ThisLog>,
+    /// The logs of the running calls of [`LogCleaner::preempt`].
+    preempted: Vec<ThisLog>,
     uncleanable: HashMap<ThisLog, u64>,
     /// Clean and dirty bytes of every compacted log, as of the last round.
     lags: HashMap<ThisLog, (u64, u64)>,
@@ -119,6 +125,12 @@ struct State {
     max_dirty_ratio: f64,
     max_compaction_delay_ms: i64,
     last_run: Mono,
+}
+
+impl State {
+    fn is_taken(&self, log: &ThisLog) -> bool {
+        self.in_progress.contains(log) || self.preempted.contains(log)
+    }
 }
 
 /// The chosen log and its cleanable part.
@@ -138,6 +150,7 @@ impl LogCleaner {
             clock,
             config: Mutex::new(config),
             state: Mutex::new(state),
+            released: Condvar::new(),
             grabbing: Mutex::default(),
             throttle: Mutex::default(),
             stopped: AtomicBool::new(false),
@@ -229,6 +242,7 @@ impl LogCleaner {
                     .lock()
                     .in_progress
                     .remove(&ThisLog(grabbed.view.shared));
+                self.released.notify_all();
                 cleaned
             }
         };
@@ -253,7 +267,7 @@ impl LogCleaner {
             let view = roll_if_overdue(&**owner, view, now);
             let (partition, log) = (view.shared.partition(), ThisLog(view.shared.clone()));
             seen.insert(log.clone());
-            if self.state.lock().in_progress.contains(&log) {
+            if self.state.lock().is_taken(&log) {
                 continue;
             }
             let what = match judge(&view, now) {
@@ -402,11 +416,17 @@ impl LogCleaner {
         Ok(())
     }
 
-    fn check(&self, view: &CleanerView) -> Result<(), CleanError> {
-        if self.is_stopped() {
-            return Err(CleanError::Stopped);
+    pub(crate) fn check_running(&self) -> Result<(), CleanError> {
+        match self.is_stopped() {
+            true => Err(CleanError::Stopped),
+            false => Ok(()),
         }
-        if view.is_outdated() {
+    }
+
+    fn check(&self, view: &CleanerView) -> Result<(), CleanError> {
+        self.check_running()?;
+        let log = ThisLog(view.shared.clone());
+        if view.is_outdated() || self.state.lock().preempted.contains(&log) {
             Err(CleanError::Aborted)
         } else {
             Ok(())
@@ -438,18 +458,40 @@ impl LogCleaner {
         repair: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
         let log = ThisLog(log.clone());
+        let repaired = self.unless_in_progress(&log, repair);
+        repaired.unwrap_or_else(|| Err(CleanError::Aborted.into()))?;
+        self.state.lock().uncleanable.remove(&log);
+        Ok(())
+    }
+
+    /// Aborts a compaction of the log, and runs `work`, which replaces segments. `None` if the log
+    /// stays in use.
+    pub(crate) fn preempt<T>(&self, log: &Arc<LogShared>, work: impl FnOnce() -> T) -> Option<T> {
+        let log = ThisLog(log.clone());
+        let mut state = self.state.lock();
+        state.preempted.push(log.clone());
+        let is_in_progress = |state: &mut State| state.in_progress.contains(&log);
+        self.released
+            .wait_while_for(&mut state, is_in_progress, PREEMPTION_TIME);
+        drop(state);
+        let done = self.unless_in_progress(&log, work);
+        let preempted = &mut self.state.lock().preempted;
+        let own = preempted.iter().position(|it| *it == log);
+        preempted.swap_remove(own.expect("it was added"));
+        done
+    }
+
+    fn unless_in_progress<T>(&self, log: &ThisLog, work: impl FnOnce() -> T) -> Option<T> {
         let grabbing = self.grabbing.lock();
         if !self.state.lock().in_progress.insert(log.clone()) {
-            return Err(CleanError::Aborted.into());
+            return None;
         }
         drop(grabbing);
-        let repaired = repair();
-        let (_grabbing, mut state) = (self.grabbing.lock(), self.state.lock());
-        state.in_progress.remove(&log);
-        if repaired.is_ok() {
-            state.uncleanable.remove(&log);
-        }
-        repaired
+        let done = work();
+        let _grabbing = self.grabbing.lock();
+        self.state.lock().in_progress.remove(log);
+        self.released.notify_all();
+        Some(done)
     }
 
     /// The clean and dirty bytes of a log; `None` if it is not compacted or has not been checked
@@ -481,5 +523,30 @@ impl LogCleaner {
             bytes_written: self.bytes_written.load(Ordering::Relaxed),
             dead_threads: self.dead_threads.load(Ordering::Relaxed),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{Bench, NOW};
+    use klamm_base::config::BrokerConfig;
+
+    #[test]
+    fn preemption_aborts_a_running_compaction_and_waits_for_its_end() {
+        let view = Bench::small_segments(1000).create().cleaner_view();
+        let cleaner = LogCleaner::new(Clock::manual(NOW).0, BrokerConfig::default().cleaner);
+        std::thread::scope(|scope| {
+            let compaction = || {
+                let preempting = scope.spawn(|| cleaner.preempt(&view.shared, || ()));
+                while cleaner.check(&view).is_ok() {
+                    std::thread::yield_now();
+                }
+                preempting
+            };
+            let preempting = cleaner.unless_in_progress(&ThisLog(view.shared.clone()), compaction);
+            assert_eq!(preempting.unwrap().join().unwrap(), Some(()));
+        });
+        assert!(cleaner.check(&view).is_ok());
     }
 }

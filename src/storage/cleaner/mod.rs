@@ -31,6 +31,7 @@ mod stats;
 mod throttle;
 pub mod transactions;
 
+pub(super) use cleaner::{Mapped, each_batch};
 pub use error::CleanError;
 pub use log_cleaner::{CleanerLag, CleanerState, LogCleaner};
 pub use offset_map::OffsetMap;

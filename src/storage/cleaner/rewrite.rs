@@ -1,4 +1,4 @@
-//! Writes a new segment and replaces old ones with it, for compaction and for repairs.
+//! Writes a new segment and replaces old ones with it, for compaction, repairs and erasure.
 //!
 //! Invariant: at any time the log contains either the old segments or the new one. Files of a failed
 //! attempt are removed immediately, or at the latest when the log is opened again.

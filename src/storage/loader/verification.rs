@@ -146,6 +146,7 @@ impl Verification<'_> {
         let (directory, disk) = (&self.home.directory, &**self.home.disk());
         let cut = Cut {
             partition: self.shared.partition(),
+            topic_id: key.map(|key| key.topic),
             offsets: end..promised,
             high_watermark: promised,
             pieces: pieces

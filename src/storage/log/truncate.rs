@@ -150,6 +150,7 @@ impl Log {
         });
         let cut = Cut {
             partition: self.partition(),
+            topic_id: self.topic_id,
             offsets: from..end,
             high_watermark,
             pieces: pieces.collect(),

@@ -14,6 +14,7 @@
 mod case;
 mod checkpoints;
 mod dirs;
+mod erasing;
 mod known;
 mod logs;
 mod moves;

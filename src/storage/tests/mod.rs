@@ -9,6 +9,7 @@ mod compaction_model;
 mod compaction_stops;
 mod completeness;
 mod damage;
+mod erasure;
 mod following;
 mod incomplete;
 mod journal;

@@ -6,7 +6,10 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
+
+use parking_lot::MutexGuard;
 
 use super::mirror::remove_files;
 use super::table::Remains;
@@ -21,6 +24,27 @@ impl LogManager {
         let remains = self.moves.remains.lock();
         let originals = remains.iter().filter(|it| it.is_original);
         originals.map(|it| it.partition.clone()).collect()
+    }
+
+    /// Waits for the current round. No other one begins while the result exists.
+    pub(in crate::log_manager) fn pause_moves(&self) -> MutexGuard<'_, ()> {
+        self.moves.working.lock()
+    }
+
+    /// Returns whether the files in `dir`, a directory of a move of this log, may be removed. A
+    /// running move then begins its copy again. The moves must be [paused](Self::pause_moves).
+    pub(in crate::log_manager) fn release_files_of_move(
+        &self,
+        log: &TopicPartition,
+        dir: &Path,
+    ) -> bool {
+        let pending = self.moves.pending.lock().get(log).cloned();
+        if let Some(pending) = pending.filter(|it| it.dir() == dir) {
+            pending.work.lock().mirror = None;
+            *pending.progress.lock() = (0, pending.log.log_start_offset());
+            return true;
+        }
+        self.moves.remains.lock().iter().any(|it| it.dir == dir)
     }
 
     /// Removes the remains for which `is_due` returns true. After a refusal, they stay listed.
