@@ -28,7 +28,7 @@ use klamm_network::connection::Address;
 use klamm_storage::{FileCache, Log, LogManager, LogManagerConfig, LogSettings};
 
 /// Warns about an unsuitable system, and about configured values that are useless or dangerous.
-pub(super) fn warn_about(settings: &Settings) {
+pub(super) fn warn_about(settings: &Settings, is_temporary_copy: bool) {
     if let Some(warning) = system().warning() {
         warn!("{warning}");
     }
@@ -50,7 +50,8 @@ pub(super) fn warn_about(settings: &Settings) {
             "an entry of super.users names no user and no group; write User:NAME or Group:NAME, and separate them with semicolons"
         );
     }
-    if config.cluster.security_downgrade_enable {
+    // A temporary copy sets it by itself, and has no later start.
+    if config.cluster.security_downgrade_enable && !is_temporary_copy {
         warn!(
             "{DOWNGRADE} is set, so a missing key can open this node; remove it after this start"
         );

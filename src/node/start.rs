@@ -91,7 +91,7 @@ pub(super) fn start(
 ) -> BoxFuture<'static, Result<Node, StartError>> {
     Box::pin(async move {
         let config = BrokerConfig::of(&launch.settings);
-        stages::warn_about(&launch.settings);
+        stages::warn_about(&launch.settings, launch.is_temporary_copy);
         let disk = launch.machine.disk.clone();
         let data_dirs: Vec<PathBuf> = config.node.data_dirs().iter().map(PathBuf::from).collect();
         let is_new = data_dirs::check(&*disk, &data_dirs)?;

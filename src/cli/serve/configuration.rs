@@ -95,6 +95,7 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
                 has_secret: given.has("cluster.secret"),
                 is_member: args.join.is_some(),
                 is_temporary: args.temporary,
+                is_copy: args.from_bucket.is_some(),
             },
         )
         .map_err(|why| format!("error: {why}"))?,

@@ -210,7 +210,7 @@ pub fn run(mut args: ServeArgs) -> ExitCode {
             None => ExitCode::SUCCESS,
         };
     }
-    let password = args
+    let mut password = args
         .add_scram
         .iter()
         .find_map(|user| first_users::password_of(user, ADMINISTRATOR));
@@ -238,11 +238,11 @@ pub fn run(mut args: ServeArgs) -> ExitCode {
         .from_bucket
         .as_ref()
         .map(|url| runtime.block_on(Copy::plan(url, &args.choice, &config)));
-    let copy = match copy.transpose() {
+    let mut copy = match copy.transpose() {
         Ok(copy) => copy,
         Err(error) => return failed(&error),
     };
-    if let Some(copy) = &copy {
+    if let Some(copy) = &mut copy {
         if let Some(rights) = copy.rights() {
             args.secure |= !Protection::of(&configuration.settings).is_secured();
             // Later values win.
@@ -251,7 +251,16 @@ pub fn run(mut args: ServeArgs) -> ExitCode {
         // Its audit log would be deleted with it, so it need not have that of its original.
         args.set
             .push(format!("{AUDIT_ENABLE}={}", config.audit.is_enabled));
-        configuration = match configuration::read(&args) {
+        let mut read = configuration::read(&args);
+        if let Ok(secured) = &read
+            && secured.security.is_some()
+        {
+            args.set
+                .extend(copy::admit_super_user(&BrokerConfig::of(&secured.settings)));
+            password = Some(copy.add_super_user());
+            read = configuration::read(&args);
+        }
+        configuration = match read {
             Ok(configuration) => configuration,
             Err(problem) => return wrong(problem),
         };
@@ -388,12 +397,11 @@ async fn serve(
             }
             Ok(_) => is_preparing.store(false, Ordering::Release),
         }
-        if let Some((secured, own)) = secured
-            .as_ref()
-            .filter(|_| is_copy)
-            .zip(greeting::own_address(&node))
+        if is_copy
+            && let (Some(secured), Some(access)) = (&secured, &access)
+            && let Some(own) = greeting::own_address(&node)
         {
-            copy::explain_login(&secured.options_for("NAME", own), &config);
+            copy::explain_login(&access.options, &secured.options_for("NAME", own));
         }
         if is_temporary {
             greeting::say_address(&node);

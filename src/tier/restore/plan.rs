@@ -39,6 +39,8 @@ pub struct Plan {
     pub partitions: Vec<PlannedPartition>,
     /// The topics that were created or have grown after the snapshot, with the uploaded offsets of those partitions.
     pub later_topics: Vec<(String, Offset)>,
+    /// Applied to the restored metadata last, such as the super user of a temporary copy.
+    pub added: Vec<MetadataRecord>,
     /// Of all snapshots in the bucket.
     newest: Snapshot,
     last_number: u64,
@@ -68,6 +70,7 @@ impl Plan {
             basis,
             partitions: Vec::new(),
             later_topics: Vec::new(),
+            added: Vec::new(),
             newest,
             last_number: catalog.next_number() - 1,
         };
@@ -291,6 +294,7 @@ impl Plan {
                 value: Some(value.into()),
             }
         }));
+        records.extend(self.added.iter().cloned());
         for record in records {
             let replayed = image.replay(&record, &mut MetadataDelta::default());
             replayed.expect("the records are about topics of the image");

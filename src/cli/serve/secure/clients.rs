@@ -11,7 +11,7 @@ pub(super) struct Login<'a> {
 }
 
 /// The mechanism in all files. Every client of Kafka knows it.
-const MECHANISM: &str = "SCRAM-SHA-512";
+pub const MECHANISM: &str = "SCRAM-SHA-512";
 
 impl Login<'_> {
     /// For Java, Kafka's tools, and `klamm --command-config`.

@@ -22,6 +22,7 @@ use tracing::warn;
 
 use self::authority::{Authority, derive};
 use self::clients::Login;
+pub(super) use self::clients::MECHANISM;
 use super::first_users;
 use crate::connect::password::readable;
 use crate::connect::profile;
@@ -50,6 +51,8 @@ const PRIVATE: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
 pub(super) const ADMINISTRATOR: &str = "admin";
+/// The administrator of a temporary copy, in whose original `admin` may be an ordinary user.
+pub(super) const COPY_ADMINISTRATOR: &str = "klamm-copy";
 
 /// Shortest secret from which keys may be derived: anybody who has the authority's certificate can
 /// test guesses.
@@ -70,6 +73,8 @@ pub(super) struct Options {
     pub is_member: bool,
     /// `--temporary`
     pub is_temporary: bool,
+    /// `--from-bucket`
+    pub is_copy: bool,
 }
 
 /// A secured node.
@@ -87,6 +92,8 @@ pub(super) struct Security {
     is_member: bool,
     /// Then it leaves no profile in the home of its user.
     is_temporary: bool,
+    /// The name of the first super user.
+    administrator: &'static str,
 }
 
 /// How users get access to the node.
@@ -106,6 +113,7 @@ impl Security {
             has_secret,
             is_member,
             is_temporary,
+            is_copy,
         } = options;
         // Clients use absolute paths, because they run in other directories.
         let data = std::path::absolute(data).unwrap_or_else(|_| data.to_owned());
@@ -166,6 +174,11 @@ impl Security {
             has_secret,
             is_member,
             is_temporary,
+            administrator: if is_copy {
+                COPY_ADMINISTRATOR
+            } else {
+                ADMINISTRATOR
+            },
         }))
     }
 
@@ -178,7 +191,7 @@ impl Security {
     pub(super) fn settings(&self) -> Vec<(&'static str, String)> {
         let mut settings = vec![
             ("authorizer.class.name", "StandardAuthorizer".into()),
-            ("super.users", format!("User:{ADMINISTRATOR}")),
+            ("super.users", format!("User:{}", self.administrator)),
             ("ssl.keystore.location", self.path(CERTIFICATE)),
             ("ssl.keystore.type", "PEM".into()),
         ];
@@ -312,7 +325,7 @@ impl Prepared<'_> {
 
     /// The administrator, in case this node creates the cluster.
     pub(super) fn first_records(&self) -> Vec<MetadataRecord> {
-        first_users::with_password(ADMINISTRATOR, &self.password)
+        first_users::with_password(self.security.administrator, &self.password)
     }
 
     /// Writes the files for clients at the first start, and again if the user asks for it with
@@ -330,6 +343,7 @@ impl Prepared<'_> {
             is_wanted,
             is_member,
             is_temporary,
+            administrator,
             ..
         } = self.security;
         let (java, librdkafka) = (self.security.path(JAVA), self.security.path(LIBRDKAFKA));
@@ -340,7 +354,7 @@ impl Prepared<'_> {
         if is_first && !is_outdated {
             let login = |server| Login {
                 server,
-                user: ADMINISTRATOR,
+                user: administrator,
                 password: &self.password,
                 ca: &ca,
             };
@@ -367,11 +381,11 @@ impl Prepared<'_> {
         let options = match profile_of(&own.to_string()) {
             Some((name, true)) if !is_outdated => format!("--profile {name}"),
             _ if Path::new(&java).exists() => format!("--command-config {java}"),
-            _ => self.options_for(ADMINISTRATOR, own),
+            _ => self.options_for(administrator, own),
         };
         let text = if is_outdated {
             format!(
-                "Clients need TLS and a login. {ADMINISTRATOR} keeps the earlier password; if it is lost, see \"Locked out\" in docs/security.md.\n"
+                "Clients need TLS and a login. {administrator} keeps the earlier password; if it is lost, see \"Locked out\" in docs/security.md.\n"
             )
         } else {
             "Clients need TLS and a login. ".into()
@@ -388,7 +402,7 @@ impl Prepared<'_> {
     /// The password was changed, or the cluster was restored with another secret.
     fn has_other_password(&self, users: &AccessImage) -> bool {
         let mechanism = ScramMechanism::Sha512;
-        let stored = users.credential(ADMINISTRATOR, mechanism);
+        let stored = users.credential(self.security.administrator, mechanism);
         stored.is_some_and(|stored| !is_password(mechanism, stored, &self.password))
     }
 
@@ -405,10 +419,11 @@ impl Prepared<'_> {
         };
         let options = match &profile {
             Some(name) => format!("--profile {name}"),
-            None => format!("--command-config {java}"),
+            None => format!("--command-config {}", quoted(java)),
         };
+        let administrator = self.security.administrator;
         let text = format!(
-            "Clients need TLS and a login. The administrator is {ADMINISTRATOR}; these files have the password:\n  \
+            "Clients need TLS and a login. The administrator is {administrator}; these files have the password:\n  \
              {java} for Java and Kafka's tools\n{}  \
              {librdkafka} for librdkafka\n{}  \
              klamm itself needs only {options}\n\
@@ -465,6 +480,7 @@ mod tests {
             has_secret: false,
             is_member: joins,
             is_temporary: false,
+            is_copy: false,
         };
         Security::of(data, options)
     }
