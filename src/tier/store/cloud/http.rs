@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::BodyExt;
-use hyper::Response;
-use hyper::header::CONTENT_LENGTH;
+use hyper::header::{CONTENT_LENGTH, RANGE};
+use hyper::{Response, StatusCode};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
     HttpResponseBody, HttpService,
@@ -122,6 +122,8 @@ impl HttpService for Service {
             }
         }
         let mut headers = head.headers;
+        let range = headers.get(RANGE).and_then(|it| it.to_str().ok());
+        let range = range.map(str::to_owned);
         if length > 0 {
             headers.insert(CONTENT_LENGTH, length.into());
         }
@@ -144,7 +146,7 @@ impl HttpService for Service {
             });
             HttpResponseBody::new(body)
         });
-        checked(response, expected).await
+        checked(response, expected, range).await
     }
 }
 
@@ -158,9 +160,14 @@ fn reporting(pieces: Vec<Bytes>, progress: Progress) -> Body {
     })))
 }
 
-/// The library would take each 404 for a missing object, and most texts for an empty listing.
-async fn checked(response: HttpResponse, expected: Expected) -> Result<HttpResponse, HttpError> {
-    let (head, body) = response.into_parts();
+/// The library would take each 404 for a missing object, and most texts for an empty listing. It accepts a `range`
+/// only with the status 206.
+async fn checked(
+    response: HttpResponse,
+    expected: Expected,
+    range: Option<String>,
+) -> Result<HttpResponse, HttpError> {
+    let (mut head, body) = response.into_parts();
     if !head.status.is_success() {
         let body = read(body, MAX_ERROR_BYTES).await?;
         return Err(failed(Rejection::of(
@@ -173,6 +180,10 @@ async fn checked(response: HttpResponse, expected: Expected) -> Result<HttpRespo
         Expected::Anything => body,
         Expected::Object => {
             response::check_object(&head.headers).map_err(failed)?;
+            if let Some(range) = range {
+                response::check_range(&range, &head.headers).map_err(failed)?;
+                head.status = StatusCode::PARTIAL_CONTENT;
+            }
             body
         }
         Expected::Listing => {

@@ -28,6 +28,8 @@ pub(super) enum Rejection {
     ListOfBuckets,
     /// A listing has further pages, and no token for them.
     OldListing,
+    /// The response to a request for a range has other bytes, or does not say which.
+    WrongRange,
     /// A success that no store sends, such as the page of a proxy.
     Foreign,
 }
@@ -72,6 +74,25 @@ pub(super) fn check_object(headers: &HeaderMap) -> Result<(), Rejection> {
         return Err(Rejection::Foreign);
     }
     Ok(())
+}
+
+/// `asked` is the request's header `Range`. The status proves nothing, because some stores send a range with 200.
+pub(super) fn check_range(asked: &str, headers: &HeaderMap) -> Result<(), Rejection> {
+    let bounds = |text: &str| {
+        let (first, last) = text.split_once('-')?;
+        Some(first.parse::<u64>().ok()?..last.parse::<u64>().ok()?.checked_add(1)?)
+    };
+    let is_right = || {
+        let asked = bounds(asked.strip_prefix("bytes=")?)?;
+        let sent = header(headers, "content-range")?.strip_prefix("bytes ")?;
+        let (sent, size) = sent.split_once('/')?;
+        let expected = asked.start..asked.end.min(size.parse().ok()?);
+        let length: u64 = header(headers, "content-length")?.parse().ok()?;
+        Some(bounds(sent)? == expected && expected.end.checked_sub(expected.start)? == length)
+    };
+    (is_right() == Some(true))
+        .then_some(())
+        .ok_or(Rejection::WrongRange)
 }
 
 pub(super) fn check_listing(body: &[u8]) -> Result<(), Rejection> {
@@ -128,6 +149,29 @@ mod tests {
             ("", Err(Rejection::Foreign)),
         ] {
             assert_eq!(check_listing(body.as_bytes()), expected, "{body}");
+        }
+    }
+
+    #[test]
+    fn a_range_must_be_the_requested_one_up_to_the_end_of_the_object() {
+        for (sent, length, is_right) in [
+            (Some("bytes 10-19/100"), "10", true),
+            (Some("bytes 10-14/15"), "5", true),
+            (None, "100", false),
+            (None, "10", false),
+            (Some("bytes 10-19/100"), "100", false),
+            (Some("bytes 0-9/100"), "10", false),
+            (Some("bytes 10-14/100"), "5", false),
+            (Some("bytes 10-99/100"), "90", false),
+            (Some("bytes 10-4/5"), "0", false),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert("content-length", length.parse().unwrap());
+            if let Some(sent) = sent {
+                headers.insert("content-range", sent.parse().unwrap());
+            }
+            let checked = check_range("bytes=10-19", &headers);
+            assert_eq!(checked.is_ok(), is_right, "{sent:?} with {length} bytes");
         }
     }
 

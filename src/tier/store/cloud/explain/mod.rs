@@ -11,7 +11,7 @@ use std::io;
 
 pub(super) use self::cause::Cause;
 use super::response::{Rejection, word_after};
-use crate::store::Failure;
+use crate::store::{Failure, WRONG_RANGE};
 use klamm_base::config::bucket_url::Provider;
 
 const ADDRESS_STYLE: &str = "check rsm.config.endpoint, which must contain the name of the bucket only with rsm.config.virtual.hosted.style.request=true";
@@ -34,6 +34,7 @@ pub(super) fn of_request(provider: Provider, cause: &Cause) -> Failure {
         Cause::Rejected(Rejection::OldListing) => {
             "the store cannot continue a listing; it must support ListObjectsV2".into()
         }
+        Cause::Rejected(Rejection::WrongRange) => WRONG_RANGE.into(),
         Cause::Rejected(Rejection::Foreign) => {
             "the response is not that of a store; check rsm.config.endpoint, and a proxy before the store".into()
         }
