@@ -1,4 +1,6 @@
-//! Reads whole objects, and tells a bad object from a store that fails.
+//! Reads and verifies objects, and tells a bad object from a store that fails.
+//!
+//! Invariant: a part is always read as a range, so that a check fails wherever a consumer would.
 
 use std::ops::Range;
 
@@ -11,8 +13,8 @@ use crate::format::index::{Index, count_intact};
 use crate::format::manifest::{Entry, Manifest};
 use crate::format::names::{Folder, Kind, Object, SnapshotName, endings_folder, parse_ending};
 use crate::format::point::TailPart;
-use crate::format::snapshot::Snapshot;
-use crate::store::{Objects, StoreError};
+use crate::format::snapshot::{self, Snapshot};
+use crate::store::{Objects, StoreError, WRONG_RANGE};
 use klamm_base::ids::{Offset, TimestampMs, TopicId};
 use klamm_base::metadata::uploads::UploadName;
 use klamm_base::tasks::blocking;
@@ -153,18 +155,43 @@ impl Objects {
         index: &Index,
         number: u32,
     ) -> Result<Bytes, FetchError> {
-        let path = folder.path(Object::new(index.entry.name, Kind::Part(number)));
-        let bytes = self.get(path, None).await?;
-        let own = index.chunks.iter().filter(|chunk| chunk.part == number);
-        let chunks: Vec<_> = own.copied().collect();
-        let verifying = move || {
-            let is_whole = chunks
-                .last()
-                .is_some_and(|last| last.positions().end == bytes.len() as u64);
-            let is_intact = is_whole && count_intact(&chunks, &bytes) == chunks.len();
-            is_intact.then_some(bytes).ok_or(FetchError::Damaged)
-        };
-        blocking(verifying).await
+        self.chunks(folder, index, index.chunks_of(number)).await
+    }
+
+    /// Some chunks of one part, verified with their index.
+    pub(crate) async fn chunks(
+        &self,
+        folder: Folder,
+        index: &Index,
+        chunks: Range<usize>,
+    ) -> Result<Bytes, FetchError> {
+        let own = index.chunks[chunks.clone()].to_vec();
+        let part = own.first().ok_or(FetchError::Damaged)?.part;
+        let path = folder.path(Object::new(index.entry.name, Kind::Part(part)));
+        let positions = index.positions(chunks);
+        let bytes = self.get(path.clone(), Some(positions.clone())).await?;
+        let received = bytes.clone();
+        if blocking(move || count_intact(&own, &received) == own.len()).await {
+            return Ok(bytes);
+        }
+        self.compare_with_whole(path, positions, &bytes).await?;
+        Err(FetchError::Damaged)
+    }
+
+    /// Fails if the object has other `bytes` in this range. Such a store makes intact objects look damaged, and
+    /// uploading them again or skipping them would not help.
+    async fn compare_with_whole(
+        &self,
+        path: String,
+        range: Range<u64>,
+        bytes: &[u8],
+    ) -> Result<(), StoreError> {
+        let whole = self.get(path, None).await?;
+        let within = |position: u64| whole.len().min(position as usize);
+        let is_same = whole[within(range.start)..within(range.end)] == *bytes;
+        is_same
+            .then_some(())
+            .ok_or_else(|| StoreError::Failed(WRONG_RANGE.into()))
     }
 
     pub(crate) async fn tail(&self, folder: Folder, part: &TailPart) -> Result<Bytes, FetchError> {
@@ -198,6 +225,16 @@ impl Objects {
             }
         }
         Ok(all)
+    }
+
+    /// Fails unless the store returns a range from inside this snapshot.
+    pub(crate) async fn check_ranges(&self, name: SnapshotName) -> Result<(), StoreError> {
+        let range = 1..snapshot::MAGIC.len() as u64;
+        let bytes = self.get(name.path(), Some(range.clone())).await?;
+        if bytes == snapshot::MAGIC[1..] {
+            return Ok(());
+        }
+        self.compare_with_whole(name.path(), range, &bytes).await
     }
 
     pub(crate) async fn snapshot(&self, name: SnapshotName) -> Result<Snapshot, FetchError> {

@@ -89,6 +89,7 @@ fn aborted_records_stay_hidden_and_one_index_says_which_they_are() {
         site.client.produce("t", &[b"later"]);
     }
     site.await_offset("t", EARLIEST_LOCAL, 9);
+    mock.state().requests.clear();
     let request = fetch_request("t", 0, 0, 1).with_isolation_level(1);
     let response = site
         .client
@@ -141,6 +142,7 @@ fn one_fetch_serves_all_partitions_within_its_limits() {
 fn a_store_that_hangs_delays_only_those_who_need_it() {
     let (mut site, mock) = Site::with_mock(&[]);
     site.tiered("t", &[5]);
+    mock.state().requests.clear();
     mock.hold(true);
     site.restart();
     write(&mut site.client, "t", 5..50);
@@ -309,6 +311,7 @@ fn batches_that_are_larger_than_the_cache_are_read_one_after_the_other() {
             .unwrap();
         site.await_offset(topic, EARLIEST_LOCAL, 1);
     }
+    mock.state().requests.clear();
     eventually("both batches", || {
         let responses = site.client.call(12, &request).responses;
         let mut served = responses

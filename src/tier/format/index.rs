@@ -60,6 +60,21 @@ impl Index {
         before.map_or(self.entry.start, |at| self.chunks[at].end)..self.chunks[chunks.end - 1].end
     }
 
+    /// The positions of some chunks in their part.
+    pub fn positions(&self, chunks: Range<usize>) -> Range<u64> {
+        self.chunks[chunks.start].positions().start..self.chunks[chunks.end - 1].positions().end
+    }
+
+    pub fn chunks_of(&self, part: u32) -> Range<usize> {
+        let before = |part: u32| self.chunks.partition_point(|chunk| chunk.part < part);
+        before(part)..before(part + 1)
+    }
+
+    /// The chunk that begins furthest into its part. It shows best whether the store can return a range.
+    pub fn sample(&self) -> Option<usize> {
+        (0..self.chunks.len()).max_by_key(|at| self.chunks[*at].position)
+    }
+
     /// The chunks from `first` on that are in one part, until they have `bytes`.
     pub fn span(&self, first: usize, bytes: u64) -> Range<usize> {
         let own = self.chunks[first];

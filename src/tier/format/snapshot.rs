@@ -17,7 +17,7 @@ use klamm_base::metadata::links::Login;
 use klamm_base::metadata::snapshot::{self, LoadError, SnapshotHeader, SnapshotLoader};
 use klamm_base::metadata::{MetadataImage, MetadataRecord, ResourceType};
 
-const MAGIC: &[u8; 4] = b"KLSN";
+pub const MAGIC: &[u8; 4] = b"KLSN";
 
 #[derive(Clone, Debug)]
 pub struct Snapshot {

@@ -114,8 +114,7 @@ impl Tier {
                 ));
             }
         };
-        let positions =
-            index.chunks[first].positions().start..index.chunks[end - 1].positions().end;
+        let positions = index.positions(first..end);
         self.pace_download((positions.end - positions.start) as usize)
             .await;
         let mut bytes = objects
@@ -138,7 +137,7 @@ impl Tier {
     }
 
     /// The owner deletes a manifest when no restore point needs it. A cluster that was restored beside it then reads
-    /// the newest one of that owner.
+    /// the newest one of that owner, if that has the same records.
     async fn load_manifest(
         &self,
         folder: Folder,
@@ -158,7 +157,14 @@ impl Tier {
         let original = image.bucket().claim().map(|it| &it.cluster_id);
         let is_foreign =
             (newest.origin.as_ref()).is_some_and(|it| Some(&it.cluster_id) != original);
-        (!is_foreign).then_some(newest).ok_or(FetchError::Missing)
+        // Uploads that have replaced all earlier ones lack what compaction has removed, and readers would skip
+        // that. The topics of a temporary copy may have been compacted before their policy was changed.
+        let is_replaced =
+            (newest.entries.first()).is_none_or(|it| it.name.sequence > name.sequence);
+        let may_lack_records = is_replaced && (newest.is_compacted || self.is_temporary);
+        (!is_foreign && !may_lack_records)
+            .then_some(newest)
+            .ok_or(FetchError::Missing)
     }
 
     async fn load_outline(&self, folder: Folder, name: UploadName) -> Result<Manifest, FetchError> {

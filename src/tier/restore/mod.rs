@@ -43,6 +43,7 @@ pub use self::plan::Plan;
 use self::resume::Attempt;
 pub use self::topic::{Found, Origin, TopicPlan};
 pub use self::verify::{Rate, Verified};
+use crate::fetch::if_intact;
 use crate::format::names::Check;
 use crate::store::{Objects, StoreError};
 use klamm_base::config::protection;
@@ -255,6 +256,13 @@ pub fn verify(
 ) -> BoxFuture<'static, Result<Verified, RestoreError>> {
     Box::pin(async move {
         let plan = Plan::read(&objects, options, &on_progress).await?;
+        // A restore point may expire meanwhile. Its records then show that.
+        if_intact(
+            objects
+                .check_ranges(plan.basis.name)
+                .await
+                .map_err(Into::into),
+        )?;
         verify::verify(
             &objects,
             &plan.basis,

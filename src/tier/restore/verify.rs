@@ -8,7 +8,7 @@ use super::basis::Basis;
 use super::partition::PlannedPartition;
 use super::pieces::{Unfetched, fetch};
 use super::{OnProgress, Progress, RestoreError};
-use crate::fetch::FetchError;
+use crate::fetch::{FetchError, if_intact};
 use crate::format::names::Object;
 use crate::pace::Pace;
 use crate::store::{Objects, StoreError};
@@ -83,6 +83,7 @@ async fn verify_one(
         is_missing,
     };
     let mut parts = fetch(objects.clone(), folder, planned.sources(0));
+    let mut sampled = None;
     while let Some(fetched) = parts.next().await {
         match fetched {
             Ok(part) => {
@@ -90,6 +91,13 @@ async fn verify_one(
                 verified.outcome.bytes += part.bytes.len() as i64;
                 on_progress(Progress::Downloaded(part.bytes.len() as u64));
                 pace.admit(part.bytes.len(), &**rate).await;
+                // Consumers also begin inside a part. Damage is reported when the whole part is read.
+                if let Some(index) = &part.index
+                    && sampled.replace(index.entry.name) != Some(index.entry.name)
+                    && let Some(at) = index.sample().filter(|at| index.chunks[*at].position > 0)
+                {
+                    if_intact(objects.chunks(folder, index, at..at + 1).await)?;
+                }
             }
             Err(Unfetched {
                 error: FetchError::Failed(why),

@@ -1,12 +1,13 @@
 //! Reads from the bucket what a job has written, and what it is about to release.
 //!
-//! Invariant: no record is released before this node has read from its partition's folder. Records of earlier
-//! jobs are read completely, because their objects may have been damaged long ago.
+//! Invariant: no record is released before this node has read from its upload with the requests of a consumer.
+//! Records of earlier jobs are read completely, because their objects may have been damaged long ago.
 
 use super::cutter::PART_BYTES;
 use super::draft::Draft;
 use super::due::{self, UPLOAD_BYTES};
 use super::job::{Job, JobError};
+use super::part_memory::UNIT;
 use crate::fetch::FetchError;
 use crate::format::manifest::Entry;
 use crate::format::names::{Kind, Object};
@@ -42,8 +43,9 @@ impl Job {
             expanded.map_err(JobError::Unreadable)?;
             let entry =
                 &manifest.entries[manifest.entry_of(verified_to).expect("it is below the end")];
-            if entry.name.sequence != draft.sequence {
-                self.verify(entry).await?;
+            let is_earlier = entry.name.sequence != draft.sequence;
+            self.verify(entry, is_earlier).await?;
+            if is_earlier {
                 bytes += entry.bytes.max(UPLOAD_BYTES / 256);
             }
             verified_to = entry.end;
@@ -51,8 +53,8 @@ impl Job {
         Ok(verified_to)
     }
 
-    /// The next review uploads a bad entry again.
-    async fn verify(&self, entry: &Entry) -> Result<(), JobError> {
+    /// Reads the index and one chunk, and the parts if it `reads_all`. The next review uploads a bad entry again.
+    async fn verify(&self, entry: &Entry, reads_all: bool) -> Result<(), JobError> {
         let objects = self.tier.objects()?;
         let failed = |kind: Kind, error: FetchError| {
             if !matches!(error, FetchError::Failed(_)) {
@@ -69,7 +71,14 @@ impl Job {
         };
         let index = objects.index(self.folder, entry.name).await;
         let index = index.map_err(|error| failed(Kind::Index, error))?;
-        for number in 0..entry.parts {
+        if let Some(at) = index.sample() {
+            let chunk = index.chunks[at];
+            let bytes = PART_BYTES.min((chunk.len as usize).next_multiple_of(UNIT));
+            let (_memory, _) = self.tier.uploader.memory.reserve(bytes).await;
+            let sample = objects.chunks(self.folder, &index, at..at + 1).await;
+            sample.map_err(|error| failed(Kind::Part(chunk.part), error))?;
+        }
+        for number in (0..entry.parts).filter(|_| reads_all) {
             let (_memory, _) = self.tier.uploader.memory.reserve(PART_BYTES).await;
             let part = objects.part(self.folder, &index, number).await;
             let part = part.map_err(|error| failed(Kind::Part(number), error))?;
