@@ -52,14 +52,6 @@ pub fn has_completed_restore(old: &MetadataImage, new: &MetadataImage) -> bool {
         .any(|(id, it)| it.is_complete() && !old.is_restored(id))
 }
 
-/// The topics of a snapshot that the metadata has neither as existing nor as deleted.
-pub fn forgotten_topics(snapshot: &MetadataImage, now: &MetadataImage) -> Vec<String> {
-    let forgotten = snapshot.topics().iter().filter(|topic| {
-        now.topic_by_id(topic.id).is_none() && now.bucket().deleted_at(topic.id).is_none()
-    });
-    forgotten.map(|topic| topic.name.to_string()).collect()
-}
-
 /// As far as it matters for the backup.
 pub fn config_of(settings: &Settings, image: &MetadataImage, topic: &str) -> TopicConfig {
     let own = image.configs().get(ResourceType::Topic, topic).iter();

@@ -5,20 +5,18 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::time::sleep;
 use tracing::warn;
 
 use crate::Tier;
 use crate::catalog::{Catalog, Expiry};
 use crate::changes::{self, Allowance};
-use crate::fetch::if_intact;
 use crate::format::names::{SNAPSHOTS, SnapshotKind, SnapshotName};
 use crate::format::snapshot::Snapshot;
+use crate::lineage::DIVERGED;
 use crate::store::StoreError;
 use crate::troubles::Failing;
 use klamm_base::config::protection::Protection;
-use klamm_base::events::{Event, Kind};
 use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::{MetadataDelta, MetadataImage, MetadataRecord, NodeDefaults};
 use klamm_base::tasks::blocking;
@@ -30,8 +28,7 @@ const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(600);
 pub const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 /// The status is judged from the bucket, so the folder is listed at least this often.
 const LIST_INTERVAL: Duration = Duration::from_secs(30);
-/// The most topics that an event names.
-const NAMED_TOPICS: usize = 10;
+const LATE_LISTING: &str = "the store does not list an object that it has just stored, so a restore may miss records; use a store with consistent listings, and no cache before it";
 
 /// What this node knows of the folder, while it is the controller.
 #[derive(Default)]
@@ -43,8 +40,8 @@ pub struct Snapshots {
     /// The number of snapshots that this node has written.
     writes: u64,
     written: Option<Written>,
-    /// The metadata has been compared with the newest snapshot.
-    is_compared: bool,
+    /// Why the last written snapshot could not be used as restores and consumers would use it.
+    defect: Option<String>,
 }
 
 /// The last snapshot of this process.
@@ -149,9 +146,6 @@ impl Tier {
             Some((catalog, _)) => catalog,
             None => self.read_catalog().await?,
         };
-        if self.hold_forgotten_topics(&catalog).await? {
-            return Ok(());
-        }
         let expired = catalog.expired(self.expiry());
         if !expired.is_empty() {
             self.delete(&expired).await?;
@@ -169,72 +163,19 @@ impl Tier {
         Ok(purged.iter().filter(|it| it.is_point()).count() as i64)
     }
 
-    /// If the metadata has gone back, the newest snapshot is the only one that names the topics of that time. It
-    /// then stays for seven days. Returns whether that has happened now.
-    pub(crate) async fn hold_forgotten_topics(
-        &self,
-        catalog: &Catalog,
-    ) -> Result<bool, StoreError> {
-        if self.with_snapshots(|it| it.is_compared) {
-            return Ok(false);
-        }
-        let token = self.broker.metadata.image().own_claim().map(|it| it.token);
-        let names = catalog.up_to(None);
-        let newest = names
-            .first()
-            .filter(|it| Some(it.token) == token && !catalog.is_held(**it));
-        let mut forgotten = Vec::new();
-        if let Some(name) = newest
-            && let Some(snapshot) = if_intact(self.objects()?.snapshot(*name).await)?
-        {
-            forgotten = changes::forgotten_topics(&snapshot.image, &self.broker.controller.image());
-        }
-        let Some(newest) = newest.filter(|_| !forgotten.is_empty()) else {
-            self.with_snapshots(|it| it.is_compared = true);
-            return Ok(false);
-        };
-        let point = names
-            .iter()
-            .find(|it| it.is_point() && it.token == newest.token);
-        for name in HashSet::<u64>::from_iter([newest].into_iter().chain(point).map(|it| it.number))
-        {
-            let hold = SnapshotName {
-                number: name,
-                time: self.broker.record_time(),
-                kind: SnapshotKind::Hold,
-                ..*newest
-            };
-            self.put(hold.path(), Bytes::new()).await?;
-        }
-        self.read_catalog().await?;
-        if !self.with_snapshots(|it| std::mem::replace(&mut it.is_compared, true)) {
-            let count = forgotten.len();
-            forgotten.truncate(NAMED_TOPICS);
-            let message = format!(
-                "The metadata has gone back: the backup has {count} topics that the cluster does not know, such as {}. For seven days, `klamm topic restore TOPIC` brings them back.",
-                forgotten.join(", ")
-            );
-            warn!("{message}");
-            self.broker
-                .events()
-                .record(Event::new(Kind::UploadsCutBack, message).node(self.broker.id));
-        }
-        Ok(true)
-    }
-
     async fn write_snapshot_if_due(&self) -> Result<(), StoreError> {
         let (now, image) = (
             self.broker.clock.mono(),
             Arc::clone(&self.broker.metadata.image()),
         );
-        let (last, is_compared) = self.with_snapshots(|it| (it.written.clone(), it.is_compared));
+        let last = self.with_snapshots(|it| it.written.clone());
         let is_due = |last: &Written| {
             last.image.offset() != image.offset()
                 && (now.since(last.at) >= SNAPSHOT_INTERVAL
                     || (last.allowance.has_room(now)
                         && changes::matter_for_restore(&last.image, &image)))
         };
-        if !is_compared || !last.as_ref().is_none_or(is_due) {
+        if !last.as_ref().is_none_or(is_due) {
             return Ok(());
         }
         if last.is_some_and(|last| now.since(last.at) < SNAPSHOT_INTERVAL) {
@@ -275,9 +216,13 @@ impl Tier {
     ) -> Result<SnapshotName, StoreError> {
         let not_owner = || StoreError::Failed("the cluster does not own the bucket".into());
         let token = snapshot.image.own_claim().ok_or_else(not_owner)?.token;
-        let number = self.read_catalog().await?.next_number();
+        let catalog = self.read_catalog().await?;
+        if self.unknown_snapshot(&catalog).await?.is_some() {
+            self.doubts_bucket.notify_one();
+            return Err(StoreError::Failed(DIVERGED.into()));
+        }
         let name = SnapshotName {
-            number,
+            number: catalog.next_number(),
             time,
             token,
             kind,
@@ -285,6 +230,7 @@ impl Tier {
         let copy = snapshot.clone();
         self.put(name.path(), blocking(move || copy.encode()).await)
             .await?;
+        self.lineage.lock().note(name, true);
         let at = self.broker.clock.mono();
         self.with_snapshots(|snapshots| {
             snapshots.writes += 1;
@@ -302,7 +248,31 @@ impl Tier {
                 });
             }
         });
+        let defect = match self.check_store(name).await {
+            // A later snapshot has replaced it already.
+            Ok(()) | Err(StoreError::Missing) => None,
+            Err(StoreError::Failed(why)) => Some(why),
+        };
+        self.with_snapshots(|it| it.defect = defect);
         Ok(name)
+    }
+
+    /// Restores find objects in listings, and consumers read ranges. Both must work for a snapshot that was just
+    /// written.
+    async fn check_store(&self, written: SnapshotName) -> Result<(), StoreError> {
+        let objects = self.objects()?;
+        let listed = Catalog::of(&objects.list(SNAPSHOTS.into()).await?);
+        // After the listing, so that it shows that the snapshot was not deleted before.
+        objects.check_ranges(written).await?;
+        let is_listed = listed.names().contains(&written);
+        is_listed
+            .then_some(())
+            .ok_or_else(|| StoreError::Failed(LATE_LISTING.into()))
+    }
+
+    /// See [`Snapshots::defect`].
+    pub(crate) fn store_defect(&self) -> Option<String> {
+        self.with_snapshots(|it| it.defect.clone())
     }
 
     /// The names of the topics whose uploads are on.

@@ -128,6 +128,9 @@ impl Tier {
                     failing.why.clone(),
                 ))
             });
+        let defect = self
+            .store_defect()
+            .map(|why| ("rely on the bucket".to_owned(), why));
         let troubles = self.troubles.lock();
         let is_recent = |failing: &&Failing, now: Mono| now.since(failing.last) < RECENT;
         let others = [
@@ -158,7 +161,7 @@ impl Tier {
         let repeated = self.objects().ok().and_then(|it| it.trouble());
         let repeated = repeated.filter(|(_, lasted)| *lasted >= FAILING_FOR);
         let repeated = repeated.map(|(why, _)| ("use the bucket".to_owned(), why));
-        let (what, why) = upload.or(other).or(repeated)?;
+        let (what, why) = upload.or(other).or(repeated).or(defect)?;
         Some(Concern {
             problem: format!("Node {} cannot {what}: {why}.", self.broker.id),
             advice: "The node keeps trying. Meanwhile, new records may have no backup, and tiered topics fill the disks. `klamm backup status` shows what waits.".into(),

@@ -17,6 +17,7 @@ mod deleted_topics;
 mod describe;
 mod fetch;
 pub mod format;
+mod lineage;
 mod listing;
 mod locks;
 mod owner;
@@ -41,6 +42,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use self::cluster::Snapshots;
+use self::lineage::Lineage;
 use self::locks::Ranked;
 use self::owner::{Ownership, Standing};
 use self::point::Points;
@@ -70,6 +72,7 @@ pub struct Tier {
     objects: Result<Objects, StoreError>,
     metrics: Arc<StoreMetrics>,
     ownership: Ranked<Ownership>,
+    lineage: Ranked<Lineage>,
     /// Asks for a check of the owner now.
     doubts_bucket: Notify,
     troubles: Ranked<Troubles>,
@@ -115,6 +118,7 @@ impl Tier {
             objects: objects.map_err(StoreError::Failed),
             metrics,
             ownership: Ranked::default(),
+            lineage: Ranked::default(),
             doubts_bucket: Notify::new(),
             troubles: Ranked::default(),
             uploader: Uploader::default(),

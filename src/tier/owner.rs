@@ -1,7 +1,8 @@
 //! Who owns the bucket.
 //!
 //! Invariant: a node writes and deletes objects only if it has lately seen its cluster's claim as the only
-//! owner. That stops a node with a wrong URL, and a cluster that was made from a backup.
+//! owner. That stops a node with a wrong URL, and a cluster that was made from a backup. A copy of a disk has the
+//! claim, so the newest snapshot must also be of the cluster's [lineage](crate::lineage).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use uuid::Uuid;
 use crate::Tier;
 use crate::catalog::Catalog;
 use crate::format::names::{OWNERS, SNAPSHOTS, owner_path, parse_owner};
+use crate::lineage::DIVERGED;
 use crate::store::{Objects, StoreError};
 use klamm_base::concerns::Concern;
 use klamm_base::config::def::bucket::{ENABLE_BY_DEFAULT, URL};
@@ -49,6 +51,8 @@ pub enum Standing {
     Original,
     /// The bucket names this cluster, but lacks what the controller's node has written to the one at this URL.
     Different(String),
+    /// The bucket names this cluster, but a copy of it has written the snapshot of this time.
+    Diverged(TimestampMs),
     /// The node is a temporary copy of the owner.
     Temporary,
     /// The node has no URL.
@@ -107,6 +111,10 @@ impl Ownership {
                 format!("its bucket is not the one of the controller's node, which uses {url}"),
                 format!("Give all nodes the same bucket in {URL}. Copy the objects that only the wrong bucket has to the right one first, except those below cluster/."),
             ),
+            Standing::Diverged(time) => (
+                format!("{DIVERGED}. The backup from {} has changes that this cluster lacks", shown(*time)),
+                format!("If this cluster is a copy for a test, stop it, and run `klamm cluster recover --new-cluster` on its data. To keep the records of the backup, stop this cluster, and run `klamm backup restore`. To back up this cluster instead, stop all copies of it, and run {TAKE_OVER} with --accept-loss."),
+            ),
             Standing::Temporary => (
                 "it is a temporary copy, which only reads the bucket".into(),
                 "For a cluster that stays, use `klamm backup restore`.".into(),
@@ -116,7 +124,8 @@ impl Ownership {
                 "The node keeps trying, and reads its keys only when it starts. Meanwhile, new records have no backup, and tiered topics fill the disks.".into(),
             ),
         };
-        Some(match self.newer_ms {
+        let is_explained = matches!(self.standing, Standing::Diverged(_));
+        Some(match self.newer_ms.filter(|_| !is_explained) {
             Some(time) => Concern {
                 problem: format!("{problem}. {}", newer_backup(time)),
                 advice: format!("{RESTORE_AGAIN} {advice}"),
@@ -252,6 +261,10 @@ impl Tier {
             {
                 standing = Standing::Different(url);
             }
+            // The controller's node announces its snapshots only while it finds no others.
+            if self.is_controller() || self.announced_snapshot().is_none() {
+                standing = self.with_lineage(objects, standing).await?;
+            }
             let newer_ms = self.newer_backup(objects, &standing).await?;
             Ok::<_, StoreError>((owners, standing, newer_ms))
         };
@@ -261,7 +274,10 @@ impl Tier {
             Ok((owners, standing, newer_ms)) => {
                 ownership.newer_ms = newer_ms;
                 ownership.confirmed = (standing == Standing::Owner).then_some(began);
-                let was_different = matches!(ownership.standing, Standing::Different(_));
+                let was_different = matches!(
+                    ownership.standing,
+                    Standing::Different(_) | Standing::Diverged(_)
+                );
                 ownership.generation += u64::from(
                     ownership.owners != owners || (was_different && standing == Standing::Owner),
                 );
@@ -310,13 +326,29 @@ impl Tier {
         Ok((!has_later).then_some(url))
     }
 
+    /// Corrects the standing of an owner whose backup a copy of it has continued.
+    async fn with_lineage(
+        &self,
+        objects: &Objects,
+        standing: Standing,
+    ) -> Result<Standing, StoreError> {
+        if standing != Standing::Owner {
+            return Ok(standing);
+        }
+        let catalog = Catalog::of(&objects.list(SNAPSHOTS.into()).await?);
+        let unknown = self.unknown_snapshot(&catalog).await?;
+        Ok(unknown.map_or(standing, |name| Standing::Diverged(name.time)))
+    }
+
     async fn newer_backup(
         &self,
         objects: &Objects,
         standing: &Standing,
     ) -> Result<Option<TimestampMs>, StoreError> {
-        if !matches!(standing, Standing::Original | Standing::Foreign) {
-            return Ok(None);
+        match standing {
+            Standing::Original | Standing::Foreign => {}
+            Standing::Diverged(time) => return Ok(Some(*time)),
+            _ => return Ok(None),
         }
         let catalog = Catalog::of(&objects.list(SNAPSHOTS.into()).await?);
         Ok(catalog
@@ -339,6 +371,7 @@ impl Tier {
         let objects = self.objects().map_err(failed)?;
         let owners = owners_of(objects).await.map_err(failed)?;
         let standing = judge(&self.broker.metadata.image(), &owners);
+        let standing = self.with_lineage(objects, standing).await.map_err(failed)?;
         if standing == Standing::Owner {
             return Ok(());
         }

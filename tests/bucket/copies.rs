@@ -9,6 +9,8 @@ use crate::cli::served::Served;
 use crate::support::cluster::Cluster;
 use crate::transactions::by_hand::{Speaks, Txn, patiently};
 
+const COPIED: &str = "copied or rolled back";
+
 fn temporary(directory: &Directory, more: &str) -> String {
     format!("--from-bucket {} {more}", directory.url())
 }
@@ -112,6 +114,120 @@ fn the_temporary_copy_of_a_secured_cluster_is_secured() {
         "consume salaries --from-beginning -e {}",
         bob.replace("bob", "root")
     ));
+}
+
+#[test]
+fn a_temporary_copy_admits_its_own_super_user_if_the_original_has_no_scram_users() {
+    let (at, directory) = (Terminal::without_broker(), Directory::new());
+    at.file("pw", "the-password");
+    at.file(
+        "klamm.toml",
+        r#"
+        sasl.enabled.mechanisms = "PLAIN"
+        listener.name.sasl_ssl.plain.sasl.jaas.config = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_root="the-password";'
+        super.users = "User:root"
+        "#,
+    );
+    let original = Served::start(
+        &at,
+        &format!(
+            "--listen 127.0.0.1:0 --secure --data data --config klamm.toml --set {}",
+            directory.setting()
+        ),
+    );
+    let root = format!(
+        "-b {} --user root --mechanism PLAIN --password-file pw --ca data/security/ca.pem",
+        original.address()
+    );
+    at.ok(&format!("topic create news {root}"));
+    at.ok_with("hello\n", &format!("produce news {root}"));
+    at.ok(&format!("backup now {root}"));
+    let copy = Served::start_temporary(&at, &temporary(&directory, "--config klamm.toml"));
+    let said = copy.said();
+    let line = said.lines().find(|it| it.contains("its super user"));
+    let (_, options) = line.unwrap().split_once(", use ").unwrap();
+    assert_eq!(
+        at.ok(&format!("consume news --from-beginning -e {options}")),
+        "hello\n"
+    );
+}
+
+#[test]
+fn a_temporary_copy_skips_no_records_that_its_original_has_compacted_and_purged() {
+    let (site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    let produce = |records| site.at.ok_with(records, "produce table --key-separator :");
+    site.at
+        .ok("topic create table --config cleanup.policy=compact --config max.compaction.lag.ms=1");
+    produce("a:1\n");
+    backup_now(&site.at);
+    let copy = Served::start_temporary(&site.at, &temporary(&directory, ""));
+    produce("a:2\n");
+    eventually("the compaction", || {
+        (committed(&site.at, "table") == ["2"]).then_some(())
+    });
+    site.at.ok("backup purge --yes");
+    let mut client = Client::connect(copy.address().parse().unwrap());
+    assert_eq!(
+        fetch(&mut client, "table", 0),
+        Err(ErrorCode::KafkaStorageError)
+    );
+    let at = Terminal::of(copy.address().to_string());
+    eventually("the problem", || {
+        let status = at.run("cluster status").stdout;
+        status.contains(".manifest is missing").then_some(())
+    });
+}
+
+#[test]
+fn a_clone_uploads_nothing_beside_or_after_its_original() {
+    let (mut site, directory) = Site::with_directory(&[]);
+    site.at.ok("topic create t");
+    site.node.stop();
+    let disk = site.node.back_up();
+    site.start_again();
+    write(&mut site.client, "t", 0..3);
+    backup_now(&site.at);
+    let mut clone = Site::of(
+        Site::launch(&[directory.setting()], &[])
+            .data(disk.path())
+            .start(),
+    );
+    write(&mut clone.client, "t", 0..1);
+    clone.await_status(COPIED);
+    backup_now(&site.at);
+    site.node.stop();
+    let before = files(&directory.root());
+    // Its metadata is now longer than that of the original.
+    for _ in 0..2 {
+        clone.restart();
+        clone.await_status(COPIED);
+    }
+    clone.at.fails(1, "backup now", &[COPIED]);
+    clone
+        .at
+        .fails(1, "backup take-over --yes", &["--accept-loss"]);
+    assert_eq!(files(&directory.root()), before);
+}
+
+#[test]
+fn an_original_reports_a_clone_that_has_written_first_and_takes_its_bucket_back() {
+    let (mut site, directory) = Site::with_directory(&[]);
+    site.at.ok("topic create t");
+    site.node.stop();
+    let disk = site.node.back_up();
+    let clone = Site::launch(&[directory.setting()], &[]).data(disk.path());
+    let clone = Site::of(clone.start());
+    backup_now(&clone.at);
+    site.start_again();
+    site.await_status(COPIED);
+    site.at.ok("backup take-over --yes --accept-loss");
+    clone.await_status("uploads nothing");
+    write(&mut site.client, "t", 0..3);
+    backup_now(&site.at);
+    assert_eq!(
+        offsets(&restored(&site.at, &directory, "").0.at, "t"),
+        [0, 1, 2]
+    );
 }
 
 #[test]

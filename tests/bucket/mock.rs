@@ -1,7 +1,7 @@
 //! The four requests of S3, on loopback. A test can count them, hold them back, or replace their answers.
 //! It checks no signature, so it also serves as the XML API of Google.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
@@ -43,6 +43,19 @@ pub enum Fault {
     Cut,
 }
 
+/// How a request for a range is answered.
+#[derive(Clone, Copy, Debug, Default)]
+pub enum Ranges {
+    #[default]
+    Right,
+    /// Like `rclone serve s3`.
+    WithStatus200,
+    /// With the whole object.
+    Ignored,
+    /// With the right headers, and the first bytes of the object.
+    FromStart,
+}
+
 pub type Rule = Box<dyn FnMut(&Request) -> Option<Fault> + Send>;
 
 #[derive(Default)]
@@ -56,6 +69,9 @@ pub struct State {
     /// The most objects in a page of a listing.
     pub page: Option<usize>,
     pub latency: Duration,
+    pub ranges: Ranges,
+    /// While it is set, it collects the new objects, and listings lack them.
+    pub unlisted: Option<BTreeSet<String>>,
     is_held: bool,
     is_stopped: bool,
 }
@@ -203,6 +219,9 @@ impl State {
         let name = target.trim_start_matches('/');
         if method == "PUT" {
             self.objects.insert(name.to_owned(), request.body);
+            if let Some(unlisted) = &mut self.unlisted {
+                unlisted.insert(name.to_owned());
+            }
             return plain(200, String::new());
         }
         if method == "POST" {
@@ -226,7 +245,12 @@ impl State {
         };
         let (first, last): (usize, usize) = (first.parse().unwrap(), last.parse().unwrap());
         let header = format!("content-range: bytes {first}-{last}/{}\r\n", object.len());
-        (206, header, object[first..=last].to_vec())
+        match self.ranges {
+            Ranges::Right => (206, header, object[first..=last].to_vec()),
+            Ranges::WithStatus200 => (200, header, object[first..=last].to_vec()),
+            Ranges::Ignored => (200, String::new(), object.clone()),
+            Ranges::FromStart => (206, header, object[..=last - first].to_vec()),
+        }
     }
 
     fn list(&self, query: &str) -> String {
@@ -239,7 +263,9 @@ impl State {
         let found = self
             .objects
             .range(value("continuation-token=").to_owned()..);
-        let mut found = found.filter(|(name, _)| name.starts_with(value("prefix=")));
+        let is_listed = |name: &String| self.unlisted.as_ref().is_none_or(|it| !it.contains(name));
+        let mut found =
+            found.filter(|(name, _)| name.starts_with(value("prefix=")) && is_listed(name));
         let page = found.by_ref().take(self.page.unwrap_or(usize::MAX));
         let page = page.map(|(name, bytes)| {
             format!(

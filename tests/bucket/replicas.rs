@@ -97,6 +97,8 @@ fn a_disk_that_went_back_deletes_no_later_upload() {
             .data(earlier.path())
             .start(),
     );
+    site.await_status("copied or rolled back");
+    site.at.ok("backup take-over --yes --accept-loss");
     site.node.wait_until_it_says("stay for seven days");
     assert!(site.at.ok("cluster events").contains("from offset 2 to 5"));
     for offset in 2..5 {

@@ -9,7 +9,9 @@ use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::default_provider;
 use serde_json::json;
 
-use super::mock::{ACCESS_KEY, Fault, Request, SECRET_KEY};
+use super::mock::{ACCESS_KEY, Fault, Ranges, Request, SECRET_KEY};
+use super::points::backup_now;
+use super::restore::DEFAULT_INTERVAL;
 use super::*;
 
 const NO_BACKUP: &str = "there is no backup at this URL";
@@ -118,7 +120,8 @@ fn a_restore_outlasts_a_proxy_without_its_store_and_continues_a_download() {
         .1
         .len();
     let rest = format!("bytes={}-{}", size / 2, size - 1);
-    assert_eq!(*ranges.lock(), [None, None, Some(rest)]);
+    let all = format!("bytes=0-{}", size - 1);
+    assert_eq!(*ranges.lock(), [all.clone(), all, rest].map(Some));
     assert_reads(
         &mut start_restored(&site.at, &mock.settings()).client,
         "table",
@@ -205,6 +208,51 @@ fn a_bucket_without_bulk_delete_can_be_taken_over() {
 }
 
 #[test]
+fn a_range_may_come_with_the_status_200() {
+    let (mut site, mock) = Site::with_mock(&[]);
+    mock.state().ranges = Ranges::WithStatus200;
+    site.tiered("t", &[2]);
+    assert_reads(&mut site.client, "t", 0..2);
+    backup_now(&site.at);
+    site.at.ok("backup verify");
+}
+
+#[test]
+fn a_store_with_wrong_ranges_fails_every_check_and_keeps_the_records_on_disk() {
+    const SAYS: &str = "does not return the requested range";
+    for ranges in [Ranges::Ignored, Ranges::FromStart] {
+        let (mut site, mock) = Site::with_mock(&[DEFAULT_INTERVAL, "log.segment.bytes=4194304"]);
+        mock.state().ranges = ranges;
+        site.at.ok(&format!("topic create t {TIERED}"));
+        // They fill more than one chunk.
+        write(&mut site.client, "t", 0..40);
+        site.at.fails(1, "backup now", &[SAYS]);
+        site.await_offset("t", LAST_UPLOADED, 39);
+        site.node.wait_until_it_says("cannot read back");
+        site.at.fails(1, "backup verify", &[SAYS]);
+        site.await_status(SAYS);
+        assert_eq!(site.offset("t", EARLIEST_LOCAL), 0, "{ranges:?}");
+        assert_eq!(parts(&mock), 1, "an intact part is not uploaded again");
+        site.node.kill();
+    }
+}
+
+#[test]
+fn a_store_with_late_listings_is_a_problem_until_it_lists_a_new_object() {
+    const SAYS: &str = "consistent listings";
+    let (site, mock) = Site::with_mock(&[DEFAULT_INTERVAL]);
+    backup_now(&site.at);
+    mock.state().unlisted = Some(BTreeSet::new());
+    site.at.fails(1, "backup now", &[SAYS]);
+    site.await_status(SAYS);
+    mock.state().unlisted = None;
+    backup_now(&site.at);
+    eventually("a healthy status", || {
+        (site.at.run("cluster status").code == Some(0)).then_some(())
+    });
+}
+
+#[test]
 fn objects_get_a_checksum_for_object_lock_and_the_configured_kms_key() {
     let mock = Mock::start();
     mock.set_rule(|request| {
@@ -222,7 +270,8 @@ fn objects_get_a_checksum_for_object_lock_and_the_configured_kms_key() {
     let mut site = Site::start(&mock.settings(), &["rsm.config.sse.kms.key.id=alias/k"]);
     site.tiered("t", &[1]);
     let requests = mock.state().requests.clone();
-    assert_eq!(requests.iter().filter(|it| it.ends_with(".log")).count(), 1);
+    let is_upload = |it: &&String| it.starts_with("PUT") && it.ends_with(".log");
+    assert_eq!(requests.iter().filter(is_upload).count(), 1);
 }
 
 #[test]

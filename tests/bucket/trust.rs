@@ -176,7 +176,7 @@ fn a_node_with_an_empty_disk_is_told_to_restore_and_hides_no_earlier_topic() {
 }
 
 #[test]
-fn topics_that_a_disk_has_forgotten_get_an_event_and_stay() {
+fn topics_that_a_disk_has_forgotten_stay_after_the_take_over() {
     let (mut site, directory) = Site::with_directory(&[ONE_POINT]);
     site.node.stop();
     let earlier = site.node.back_up();
@@ -188,13 +188,8 @@ fn topics_that_a_disk_has_forgotten_get_an_event_and_stay() {
             .data(earlier.path())
             .start(),
     );
-    eventually("the event", || {
-        back.at
-            .run("cluster events")
-            .stdout
-            .contains("such as later")
-            .then_some(())
-    });
+    back.await_status("copied or rolled back");
+    back.at.ok("backup take-over --yes --accept-loss");
     backup_now(&back.at);
     backup_now(&back.at);
     let time = back.at.json("backup list")["deleted_topics"][0]["last_seen"].clone();

@@ -39,7 +39,7 @@ pub struct TakeOver {
     /// Take the bucket over without asking
     #[arg(long, short)]
     yes: bool,
-    /// Give up the records that the owner has uploaded since this cluster was restored
+    /// Give up the records that the owner has uploaded since this cluster was restored, copied or rolled back
     #[arg(long)]
     accept_loss: bool,
     /// Show the owner, and what would be given up; change nothing

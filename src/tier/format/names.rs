@@ -66,7 +66,8 @@ pub enum SnapshotKind {
     Point,
     /// A restore point that lacks the newest records of some partitions.
     Partial,
-    /// An empty object. The snapshot with its number has topics that the cluster has forgotten.
+    /// An empty object. The snapshot with its number has topics that the cluster has forgotten. Only release 0.6
+    /// and earlier ones write it.
     Hold,
 }
 

@@ -121,7 +121,8 @@ impl Tier {
             let has_succeeded = last.is_some_and(|(_, retry)| retry.is_none());
             let is_due = left.is_zero()
                 || (may_repeat && self.has_lost_newest_point())
-                || (has_succeeded && self.newest_point_lacks_a_restore());
+                || (has_succeeded
+                    && (self.newest_point_lacks_a_restore() || self.store_defect().is_some()));
             if generation.is_none() || !(is_asked || is_due) {
                 let pause = generation.map_or(interval / 4, |_| left).min(IDLE_POLL);
                 let _ = timeout(pause, self.points.has_request.notified()).await;
@@ -209,7 +210,10 @@ impl Tier {
         }
         let time = assembly.time;
         let snapshot = assembly.finish(earlier, Protection::of(&self.broker.effective.settings()));
-        let newest = match previous.filter(|(_, old)| !is_asked && is_repetition(old, &snapshot)) {
+        // Only a new object shows whether the store works again.
+        let must_write = is_asked || self.store_defect().is_some();
+        let newest = match previous.filter(|(_, old)| !must_write && is_repetition(old, &snapshot))
+        {
             Some((name, _)) => name,
             None => {
                 let is_whole = outcome.problems.is_empty();
@@ -228,6 +232,7 @@ impl Tier {
             }
         };
         outcome.point_ms = newest.time;
+        outcome.obstacle = self.store_defect();
         let mut keeper = self.points.keeper.lock();
         keeper.confirmed = is_complete(&outcome).then_some((id, time));
         keeper.newest = Some((newest, Arc::new(snapshot)));
@@ -254,7 +259,6 @@ impl Tier {
     /// Of this owner, as the bucket has it now.
     async fn newest_point(&self) -> Result<Option<(SnapshotName, Arc<Snapshot>)>, StoreError> {
         let catalog = self.read_catalog().await?;
-        self.hold_forgotten_topics(&catalog).await?;
         let token = self.broker.metadata.image().own_claim().map(|it| it.token);
         let name = catalog
             .points()

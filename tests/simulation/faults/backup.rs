@@ -38,6 +38,23 @@ pub fn complete_time(cluster: &Cluster, plan: &restore::Plan) -> Time {
     now.saturating_sub(Time::from_millis(age_ms.max(0) as u64))
 }
 
+async fn take_over(cluster: &Cluster) -> Result<(), String> {
+    let options = cluster.options();
+    succeeds(format!(
+        "klamm backup take-over --yes --accept-loss {options}"
+    ))
+    .await
+    .map(drop)
+}
+
+/// A cluster whose metadata was rolled back uploads only after a take-over.
+async fn resume_uploads(cluster: &Cluster) -> Result<(), String> {
+    if cluster.may_lack_metadata && cluster.status().await.contains("copied or rolled back") {
+        take_over(cluster).await?;
+    }
+    Ok(())
+}
+
 /// What `--dry-run` finds, if the backup has all topics and objects.
 async fn dry_run(cluster: &Cluster) -> Result<restore::Plan, String> {
     let planning = restore::plan(
@@ -101,7 +118,10 @@ async fn restored_disk(cluster: &Cluster) -> Result<(SimulatedDisk, Restore), St
 }
 
 async fn await_backup(cluster: &Cluster) -> Result<(), String> {
-    let has_all = async || dry_run(cluster).await.map(drop);
+    let has_all = async || {
+        resume_uploads(cluster).await?;
+        dry_run(cluster).await.map(drop)
+    };
     let time_limit = &cluster.time_limit;
     time_limit.until("the backup has all topics", has_all).await
 }
@@ -190,13 +210,10 @@ pub async fn replace_cluster(cluster: &mut Cluster) -> Result<(), String> {
     (cluster.machines[0].joins, cluster.plan.first_was_alone) = (false, true);
     cluster.start_all().await?;
     let time_limit = cluster.time_limit.clone();
-    let line = format!(
-        "klamm backup take-over --yes --accept-loss {}",
-        cluster.options()
-    );
-    let take_over = async || succeeds(line.clone()).await;
     time_limit
-        .until("the bucket is taken over", take_over)
+        .until("the bucket is taken over", async || {
+            take_over(cluster).await
+        })
         .await?;
     let Cluster { plan, operator, .. } = cluster;
     for is_internal in [false, true] {
@@ -213,7 +230,10 @@ pub async fn replace_cluster(cluster: &mut Cluster) -> Result<(), String> {
 
 /// After the inspection. All records must get a backup, and all garbage must go.
 pub async fn inspect_bucket(cluster: &Cluster) -> Result<(), String> {
-    let is_tidy = async || check_tidy(cluster, &dry_run(cluster).await?);
+    let is_tidy = async || {
+        resume_uploads(cluster).await?;
+        check_tidy(cluster, &dry_run(cluster).await?)
+    };
     let time_limit = &cluster.time_limit;
     time_limit.until("the bucket is tidy", is_tidy).await?;
     let plan = dry_run(cluster).await?;

@@ -73,6 +73,8 @@ pub struct Cluster {
     pub copies: Vec<Machine>,
     /// Nodes use it only if the plan says so.
     pub bucket: Bucket,
+    /// A disk was rolled back or a majority recovered, so the bucket may be ahead of the metadata.
+    pub may_lack_metadata: bool,
     pub operator: Client,
     pub operations: Operations,
     pub time_limit: Timeout,
@@ -96,6 +98,7 @@ impl Cluster {
             machines: machines.collect(),
             copies: Vec::new(),
             bucket: Bucket::default(),
+            may_lack_metadata: false,
             network,
             operator: Client::new(&Rc::new(View::default()), recorder, plan.seed),
             operations: Operations::default(),
@@ -356,6 +359,7 @@ impl Cluster {
             let disk = Arc::new(self.machines[n].disk.clone());
             let recovery = Recovery::read(disk, &[self.data_dirs()], RecoveryOptions::default());
             let report = recovery.and_then(Recovery::apply);
+            self.may_lack_metadata = true;
             info!("{RECOVER} on node {}: {report:?}", n + 1);
         }
         for n in 0..self.machines.len() {

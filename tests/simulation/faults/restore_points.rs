@@ -27,7 +27,12 @@ pub async fn inspect(cluster: &Cluster) -> Result<(), String> {
         let names = bucket.objects().into_keys();
         let names =
             names.filter_map(|it| SnapshotName::parse(it.strip_prefix(SNAPSHOTS)?.get(1..)?));
-        let Some(oldest) = names.filter(|it| it.is_point()).min() else {
+        let points = BTreeSet::from_iter(names.filter(|it| it.is_point()));
+        // The last restore point of the history before a rollback outlasts its objects.
+        let is_kept = |it: &&SnapshotName| {
+            !cluster.may_lack_metadata || points.last().is_some_and(|last| last.token == it.token)
+        };
+        let Some(oldest) = points.iter().find(is_kept) else {
             continue;
         };
         // With a wrong clock, a time does not name a restore point.

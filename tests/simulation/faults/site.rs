@@ -257,6 +257,7 @@ impl Site {
                 self.machine(n).kill();
                 self.machine(n).disk = self.restore(n);
                 self.machine(n).was_set_back = true;
+                self.cluster.may_lack_metadata = true;
             }
             Step::StartCopy(n) => {
                 let mut copy = Machine::new(-self.id(n), &self.cluster.network);
