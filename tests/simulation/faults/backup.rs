@@ -10,7 +10,6 @@ use super::clients::client::{COMMITTED, Recorder, batches, records_of};
 use super::clients::groups::GROUP;
 use super::clients::transactions;
 use super::cluster::Cluster;
-use super::commands::succeeds;
 use super::history::{Event, Rehearsal, Restore, Time};
 use super::inspection::{self, Topics};
 use super::machine::data_dirs;
@@ -36,23 +35,6 @@ pub fn complete_time(cluster: &Cluster, plan: &restore::Plan) -> Time {
     let now = cluster.operator.recorder.now();
     let age_ms = Clock::system().wall_ms() - plan.complete_ms() + 2;
     now.saturating_sub(Time::from_millis(age_ms.max(0) as u64))
-}
-
-async fn take_over(cluster: &Cluster) -> Result<(), String> {
-    let options = cluster.options();
-    succeeds(format!(
-        "klamm backup take-over --yes --accept-loss {options}"
-    ))
-    .await
-    .map(drop)
-}
-
-/// A cluster whose metadata was rolled back uploads only after a take-over.
-async fn resume_uploads(cluster: &Cluster) -> Result<(), String> {
-    if cluster.may_lack_metadata && cluster.status().await.contains("copied or rolled back") {
-        take_over(cluster).await?;
-    }
-    Ok(())
 }
 
 /// What `--dry-run` finds, if the backup has all topics and objects.
@@ -118,10 +100,7 @@ async fn restored_disk(cluster: &Cluster) -> Result<(SimulatedDisk, Restore), St
 }
 
 async fn await_backup(cluster: &Cluster) -> Result<(), String> {
-    let has_all = async || {
-        resume_uploads(cluster).await?;
-        dry_run(cluster).await.map(drop)
-    };
+    let has_all = async || dry_run(cluster).await.map(drop);
     let time_limit = &cluster.time_limit;
     time_limit.until("the backup has all topics", has_all).await
 }
@@ -210,11 +189,7 @@ pub async fn replace_cluster(cluster: &mut Cluster) -> Result<(), String> {
     (cluster.machines[0].joins, cluster.plan.first_was_alone) = (false, true);
     cluster.start_all().await?;
     let time_limit = cluster.time_limit.clone();
-    time_limit
-        .until("the bucket is taken over", async || {
-            take_over(cluster).await
-        })
-        .await?;
+    cluster.take_bucket_over().await?;
     let Cluster { plan, operator, .. } = cluster;
     for is_internal in [false, true] {
         let replicas: Vec<BrokerId> = (1..=plan.replicas_of(is_internal) as BrokerId).collect();
@@ -230,10 +205,7 @@ pub async fn replace_cluster(cluster: &mut Cluster) -> Result<(), String> {
 
 /// After the inspection. All records must get a backup, and all garbage must go.
 pub async fn inspect_bucket(cluster: &Cluster) -> Result<(), String> {
-    let is_tidy = async || {
-        resume_uploads(cluster).await?;
-        check_tidy(cluster, &dry_run(cluster).await?)
-    };
+    let is_tidy = async || check_tidy(cluster, &dry_run(cluster).await?);
     let time_limit = &cluster.time_limit;
     time_limit.until("the bucket is tidy", is_tidy).await?;
     let plan = dry_run(cluster).await?;

@@ -11,7 +11,7 @@ use tracing::info;
 use super::bucket::Bucket;
 use super::clients::admin;
 use super::clients::client::{Client, Recorder};
-use super::commands::klamm;
+use super::commands::{klamm, succeeds};
 use super::history::{Event, Loss};
 use super::machine::{Machine, data_dirs};
 use super::network::Network;
@@ -283,7 +283,22 @@ impl Cluster {
         };
         time_limit.until("the cluster heals", heal).await?;
         (self.machines.iter_mut()).for_each(|machine| machine.was_set_back = false);
+        if self.may_lack_metadata && self.plan.has_bucket() {
+            self.take_bucket_over().await?;
+        }
         Ok(())
+    }
+
+    /// It changes nothing if the cluster is the owner, and its metadata is not behind the bucket.
+    pub async fn take_bucket_over(&self) -> Result<(), String> {
+        let line = format!(
+            "klamm backup take-over --yes --accept-loss {}",
+            self.options()
+        );
+        let take_over = async || succeeds(line.clone()).await.map(drop);
+        self.time_limit
+            .until("the bucket is taken over", take_over)
+            .await
     }
 
     async fn check_whole(&mut self, copies: &[Machine]) -> Result<(), String> {
