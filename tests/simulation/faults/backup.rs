@@ -10,7 +10,6 @@ use super::clients::client::{COMMITTED, Recorder, batches, records_of};
 use super::clients::groups::GROUP;
 use super::clients::transactions;
 use super::cluster::Cluster;
-use super::commands::succeeds;
 use super::history::{Event, Rehearsal, Restore, Time};
 use super::inspection::{self, Topics};
 use super::machine::data_dirs;
@@ -190,14 +189,7 @@ pub async fn replace_cluster(cluster: &mut Cluster) -> Result<(), String> {
     (cluster.machines[0].joins, cluster.plan.first_was_alone) = (false, true);
     cluster.start_all().await?;
     let time_limit = cluster.time_limit.clone();
-    let line = format!(
-        "klamm backup take-over --yes --accept-loss {}",
-        cluster.options()
-    );
-    let take_over = async || succeeds(line.clone()).await;
-    time_limit
-        .until("the bucket is taken over", take_over)
-        .await?;
+    cluster.take_bucket_over().await?;
     let Cluster { plan, operator, .. } = cluster;
     for is_internal in [false, true] {
         let replicas: Vec<BrokerId> = (1..=plan.replicas_of(is_internal) as BrokerId).collect();

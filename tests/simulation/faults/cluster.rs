@@ -11,7 +11,7 @@ use tracing::info;
 use super::bucket::Bucket;
 use super::clients::admin;
 use super::clients::client::{Client, Recorder};
-use super::commands::klamm;
+use super::commands::{klamm, succeeds};
 use super::history::{Event, Loss};
 use super::machine::{Machine, data_dirs};
 use super::network::Network;
@@ -73,6 +73,8 @@ pub struct Cluster {
     pub copies: Vec<Machine>,
     /// Nodes use it only if the plan says so.
     pub bucket: Bucket,
+    /// A disk was rolled back or a majority recovered, so the bucket may be ahead of the metadata.
+    pub may_lack_metadata: bool,
     pub operator: Client,
     pub operations: Operations,
     pub time_limit: Timeout,
@@ -96,6 +98,7 @@ impl Cluster {
             machines: machines.collect(),
             copies: Vec::new(),
             bucket: Bucket::default(),
+            may_lack_metadata: false,
             network,
             operator: Client::new(&Rc::new(View::default()), recorder, plan.seed),
             operations: Operations::default(),
@@ -280,7 +283,22 @@ impl Cluster {
         };
         time_limit.until("the cluster heals", heal).await?;
         (self.machines.iter_mut()).for_each(|machine| machine.was_set_back = false);
+        if self.may_lack_metadata && self.plan.has_bucket() {
+            self.take_bucket_over().await?;
+        }
         Ok(())
+    }
+
+    /// It changes nothing if the cluster is the owner, and its metadata is not behind the bucket.
+    pub async fn take_bucket_over(&self) -> Result<(), String> {
+        let line = format!(
+            "klamm backup take-over --yes --accept-loss {}",
+            self.options()
+        );
+        let take_over = async || succeeds(line.clone()).await.map(drop);
+        self.time_limit
+            .until("the bucket is taken over", take_over)
+            .await
     }
 
     async fn check_whole(&mut self, copies: &[Machine]) -> Result<(), String> {
@@ -356,6 +374,7 @@ impl Cluster {
             let disk = Arc::new(self.machines[n].disk.clone());
             let recovery = Recovery::read(disk, &[self.data_dirs()], RecoveryOptions::default());
             let report = recovery.and_then(Recovery::apply);
+            self.may_lack_metadata = true;
             info!("{RECOVER} on node {}: {report:?}", n + 1);
         }
         for n in 0..self.machines.len() {
