@@ -310,6 +310,7 @@ fn a_topic_becomes_compacted_and_the_cleaner_is_woken_while_the_broker_runs() {
             .try_produce("changing", 0, -1, keyed(Codec::None, &[record]))
             .unwrap();
     }
+    set_config(&mut client, "", "log.trash.retention.ms", "0");
     set_config(&mut client, "changing", "cleanup.policy", "compact");
     let mut keyless = BatchBuilder::new(Codec::None);
     keyless.push_plain(1_700_000_000_000, None, Some(b"v"));

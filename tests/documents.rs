@@ -328,6 +328,11 @@ fn commands_of_work_queues_work() {
 }
 
 #[test]
+fn undo() {
+    read_through("docs/undo.md");
+}
+
+#[test]
 fn other_documents_have_no_untested_commands() {
     let run = [
         "README.md",
@@ -345,6 +350,7 @@ fn other_documents_have_no_untested_commands() {
         "docs/running.md",
         "docs/security.md",
         "docs/troubleshooting.md",
+        "docs/undo.md",
         "docs/work-queues.md",
     ];
     let listed = Command::new("git")

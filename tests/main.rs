@@ -32,4 +32,5 @@ mod storage_interop;
 mod tidy;
 mod tls;
 mod transactions;
+mod undo;
 mod unread;

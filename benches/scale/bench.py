@@ -49,7 +49,7 @@ class Bench:
                 lib = self.kafka_lib or fetch_kafka(ROOT / "benches" / "versus", cache)
                 cluster = clusters.kafka(next(self.ports), Path(folder), lib)
             else:
-                like_kafka = {"log.flush.policy": "background"}
+                like_kafka = {"log.flush.policy": "background", "log.trash.retention.ms": "0"}
                 cluster = clusters.klamm(next(self.ports), Path(folder), self.binary, like_kafka)
                 for node in cluster.nodes:
                     node.own_settings["http.listener"] = f"127.0.0.1:{node.port + 1}"

@@ -2,11 +2,32 @@
 
 use crate::ApiError;
 use crate::ErrorCode;
+use crate::ids::TopicId;
 
 const MAX_NAME_LENGTH: usize = 249;
 
 /// The topic name under which Kafka exposes the metadata log. Clients cannot create it.
 pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
+
+/// No valid name has this character.
+const TRASH_MARK: char = '~';
+/// The name of a log's directory must have room for the id, and for the suffix of a move.
+pub const MAX_TRASH_PREFIX: usize = 150;
+
+/// The name that a deleted topic has in the trash. It is unique, and no client can create or use it.
+pub fn trash_name(name: &str, id: TopicId) -> String {
+    let prefix = &name[..name.floor_char_boundary(MAX_TRASH_PREFIX)];
+    format!("{prefix}{TRASH_MARK}{}", id.simple())
+}
+
+pub fn is_trash_name(name: &str) -> bool {
+    name.contains(TRASH_MARK)
+}
+
+/// The id in a [`trash_name`].
+pub fn id_in_trash_name(name: &str) -> Option<TopicId> {
+    TopicId::try_parse(name.rsplit_once(TRASH_MARK)?.1).ok()
+}
 
 /// The names in a sorted set that differ from `name` only in case. `first_from` returns the first name
 /// that is not below its argument. Only existing prefixes are searched, so the set needs no second index.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 use crate::Broker;
-use crate::closing::ClosingTopic;
 use crate::epoch_search::EpochSearch;
+use crate::trash::erasure::Target;
 use klamm_base::events::Actor;
 use klamm_base::ids::TimestampMs;
 use klamm_base::{ApiError, ErrorCode};
@@ -55,13 +55,13 @@ pub trait Bucket: Send + Sync {
     /// Whether this node is a temporary copy of the bucket's cluster.
     fn is_temporary(&self) -> bool;
 
-    /// Begins the last upload of a deleted topic. Never waits.
-    fn close(&self, topic: ClosingTopic);
-
     /// Takes effect before it returns, so that steps keep their order.
     fn step(&self, request: BackupStepRequest) -> Later<BackupStepResponse>;
 
     fn list(&self) -> Later<ListBackupsResponse>;
+
+    /// The name of an object that has erased data, or why the bucket cannot be read.
+    fn object_with(&self, erased: Target) -> Later<Result<Option<String>, String>>;
 
     /// `actor` is for the event of a purge.
     fn run(&self, request: RunBackupRequest, actor: Actor) -> Later<RunBackupResponse>;

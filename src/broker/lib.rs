@@ -5,7 +5,6 @@ pub mod access;
 pub mod api;
 pub mod bucket;
 pub mod client_metrics;
-pub mod closing;
 pub mod cluster_view;
 pub mod delivery;
 pub mod doctor;
@@ -19,6 +18,7 @@ pub mod request_memory;
 pub mod response_memory;
 pub mod restores;
 pub mod transactions;
+pub mod trash;
 pub mod unread;
 pub mod upkeep;
 

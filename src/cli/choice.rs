@@ -104,6 +104,20 @@ pub async fn confirm_warning(warning: &str, question: &str, yes: bool) -> Result
     Err(CliError::failed("nothing was changed"))
 }
 
+/// Says which records a restore removes, and asks. Scripts have no terminal and must pass --yes.
+pub async fn confirm_removal(loss: Option<String>, yes: bool) -> Result {
+    match loss {
+        None => Ok(()),
+        Some(loss) if yes || io::stdin().is_terminal() => {
+            confirm_warning(&loss, "Continue?", yes).await
+        }
+        Some(loss) => Err(CliError::failed_with_tip(
+            loss,
+            "nothing was changed; pass --yes to continue, or --as NAME to restore beside the topic",
+        )),
+    }
+}
+
 /// Says how many keys move if topics grow, and asks like [`confirm_loss`]. Each has its partitions before and after.
 pub async fn confirm_growth(client: &Client, topics: &[(&str, i32, i32)], yes: bool) -> Result {
     let client = Arc::new(client.another());

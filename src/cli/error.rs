@@ -45,6 +45,7 @@ pub enum CliError {
     NoTopic {
         name: String,
         nearest: Option<String>,
+        is_in_trash: bool,
         /// Whether the command writes to the topic, so that creating it is a solution.
         to_be_filled: bool,
     },
@@ -163,9 +164,13 @@ impl CliError {
             Self::NoTopic {
                 name,
                 nearest,
+                is_in_trash,
                 to_be_filled,
             } => {
                 let others = match nearest {
+                    _ if *is_in_trash => {
+                        format!("it is in the trash; 'klamm topic restore {name}' brings it back")
+                    }
                     Some(nearest) => format!("did you mean {nearest:?}?"),
                     None => "'klamm topic list' shows all topics".into(),
                 };
@@ -283,6 +288,7 @@ mod tests {
                 CliError::NoTopic {
                     name: "ordres".into(),
                     nearest: Some("orders".into()),
+                    is_in_trash: false,
                     to_be_filled: false,
                 },
                 "\"orders\"",
@@ -291,6 +297,7 @@ mod tests {
                 CliError::NoTopic {
                     name: "orders".into(),
                     nearest: None,
+                    is_in_trash: false,
                     to_be_filled: true,
                 },
                 "klamm topic create orders",

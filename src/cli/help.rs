@@ -20,7 +20,7 @@ pub const OF_KLAMM: Groups = &[
 
 const OF_TOPIC: Groups = &[
     ("Every day", "list create describe alter delete offsets"),
-    ("Records", "copy delete-records restore"),
+    ("Records", "copy delete-records restore erase"),
     ("Partitions and replicas", "replicate reassign"),
 ];
 

@@ -87,8 +87,9 @@ fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
         } if command.starts_with("backup") => Some("'klamm backup status' shows the state of the backup".into()),
         ClientError::Refused {
             code: ErrorCode::TopicAlreadyExists,
+            message: Some(message),
             ..
-        } if command == "topic restore" => Some("a client may have created the topic again; 'klamm topic describe' shows the present one".into()),
+        } if command == "topic restore" && message.contains("already exists") => Some("a client may have created the topic again; 'klamm topic describe' shows the present one".into()),
         // No further permission lifts a denial.
         ClientError::Refused { .. } if error.to_string().contains("An ACL denies") => None,
         ClientError::Refused { code, subject, .. } => right(*code, subject, command, user),
@@ -279,6 +280,7 @@ fn on_topic(command: &str) -> &'static str {
         // Only --replace needs the second.
         "topic restore" => "create,delete",
         "topic delete" | "topic delete-records" => "delete",
+        "topic erase" => "read,write,delete",
         "topic add-partitions" => "alter",
         "topic alter" | "config alter" => "alter-configs",
         "config describe" => "describe-configs",

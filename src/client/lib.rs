@@ -28,6 +28,7 @@ mod created;
 pub mod credentials;
 pub mod deletions;
 pub mod doctor;
+pub mod erasure;
 pub mod events;
 mod every_node;
 pub mod group;
@@ -64,6 +65,7 @@ pub mod status;
 pub mod times;
 pub mod topics;
 pub mod transactions;
+pub mod trash;
 pub mod voters;
 pub mod watch;
 

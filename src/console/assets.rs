@@ -28,7 +28,7 @@ static FILES: &[(&str, &[u8])] = files! {
     "screens/group.js" "screens/groups.js" "screens/jobs.js" "screens/group-settings.js"
     "screens/login.js" "screens/message-list.js" "screens/message-query.js"
     "screens/message-toolbar.js" "screens/message.js" "screens/messages.js"
-    "screens/node.js" "ui/nodes.js"
+    "screens/node.js" "screens/restore.js" "screens/trash.js" "ui/nodes.js"
     "screens/new-schema.js" "screens/new-topic.js" "screens/overview.js" "screens/partitions.js"
     "screens/produce.js" "screens/reset.js" "screens/settings.js" "screens/subject.js"
     "screens/subjects.js" "screens/topic.js" "screens/topics.js" "screens/users.js"

@@ -18,6 +18,7 @@ mod nodes;
 mod problems;
 mod produce;
 mod reset;
+mod restores;
 mod rights;
 mod settings;
 mod sign_on;
@@ -86,11 +87,19 @@ pub fn add_routes(routes: &mut Routes, node: &Arc<Node>, registry: Option<Arc<Re
 
     all.add(Method::GET, "/backup", Reading, backup::get)
         .needs(Describe, On::Cluster);
-    all.add(Method::GET, "/topics/{topic}/undo", Reading, backup::undo)
-        .needs(Describe, On::Cluster);
-    all.add(Method::POST, "/restore-preview", Reading, backup::preview)
+    all.add(Method::GET, "/topics/{topic}/undo", Reading, restores::undo)
+        .needs(Describe, On::Topic("topic"));
+    all.add(Method::GET, "/trash", Reading, restores::trash);
+    all.add(
+        Method::GET,
+        "/topics/{topic}/restore",
+        Reading,
+        restores::progress,
+    )
+    .needs(Alter, On::Cluster);
+    all.add(Method::POST, "/restore-preview", Reading, restores::preview)
         .needs(Alter, On::Cluster);
-    all.add(Method::POST, "/restore", Change, backup::restore)
+    all.add(Method::POST, "/restore", Change, restores::restore)
         .needs(Alter, On::Cluster);
 
     all.add(Method::GET, "/topics", Reading, topics::list);

@@ -29,6 +29,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod trash;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,9 +51,10 @@ use cluster::own_level::{higher_level, level_record};
 use cluster::voters::VoterNews;
 use events::Circumstances;
 use klamm_base::config::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
+use klamm_base::config::retention::Retention;
 use klamm_base::config::{BrokerConfig, Overrides, Settings, TopicConfig};
 use klamm_base::events::{Actor, Events};
-use klamm_base::ids::{BrokerId, NO_LEADER};
+use klamm_base::ids::{BrokerId, NO_LEADER, TimestampMs};
 use klamm_base::metadata::balance::BalanceRecord;
 use klamm_base::metadata::features::KLAMM_VERSION;
 use klamm_base::metadata::{
@@ -85,6 +87,9 @@ pub struct Controller {
     config: BrokerConfig,
     /// Apply to topics that do not override them.
     topic_defaults: TopicRules,
+    default_retention: Retention,
+    /// The time of the current round.
+    wall_ms: TimestampMs,
     /// See [`ControllerOptions::ignores_case`].
     ignores_case: bool,
     heartbeats: BrokerHeartbeatManager,
@@ -130,6 +135,8 @@ impl Controller {
                 min_insync_replicas: MinIsr::Set(1),
                 unclean_leader_election: false,
             },
+            default_retention: Retention::of(&TopicConfig::default()),
+            wall_ms: 0,
             ignores_case: false,
             heartbeats,
             unheard: image
@@ -240,7 +247,7 @@ impl Controller {
                 // Numbers of replicas depend on how many nodes stay.
                 self.load_settings(draft);
             }
-            MetadataRecord::Balance(_) => self.watch_moves(draft, now),
+            MetadataRecord::Balance(_) | MetadataRecord::Trash(_) => self.watch_moves(draft, now),
             MetadataRecord::BucketClaim(_) => self.load_settings(draft),
             MetadataRecord::Config { resource, key, .. } => {
                 if resource.kind == ResourceType::Broker {
@@ -363,6 +370,7 @@ impl Controller {
             min_insync_replicas: defaults.min_insync_replicas,
             unclean_leader_election: defaults.unclean_leader_election,
         };
+        self.default_retention = Retention::of(&defaults);
         self.settings = settings;
     }
 

@@ -34,6 +34,7 @@ use klamm_protocol::peer::Purpose;
 use klamm_protocol::replicas::ReportReplicasRequest;
 use klamm_protocol::restores::{BeginRestoreRequest, ReportRestoreRequest};
 use klamm_protocol::schema_ids::KeepSchemaIdsRequest;
+use klamm_protocol::trash::EmptyTrashRequest;
 use klamm_protocol::voters::AlterVoterRequest;
 use klamm_protocol::{ApiMessage, ApiRequest, decode_request, encode_response};
 
@@ -219,6 +220,7 @@ requests! {
     Change CreateTopicsRequest |c, request, at, _| c.create_topics(at.draft, request);
     Change ChangeLinksRequest |c, request, at, _| c.change_links(at.draft, request, at.wall_ms);
     Change BeginRestoreRequest |c, request, at, _| c.begin_restore(at.draft, request, at.wall_ms);
+    Broker EmptyTrashRequest |c, request, at, _| c.empty_trash(at.draft, request);
     Broker ReportRestoreRequest |_, request, at, _| report_restore(at.draft, request);
     Change DeleteTopicsRequest |c, request, at, call| c.delete_topics(at.draft, request, call.version, at.wall_ms);
     Change CreatePartitionsRequest |c, request, at, _| c.create_partitions(at.draft, request);

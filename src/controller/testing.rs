@@ -207,7 +207,7 @@ impl World {
 
     /// The leader of a partition reports that `successor` has its log end.
     pub fn proposal(&self, name: &str, index: i32, successor: i32) -> AlterPartitionRequest {
-        let topic = self.image.topic(name).unwrap();
+        let topic = self.image.topics().by_any_name(name).unwrap();
         let partition = topic.partition(index).unwrap();
         let member = |id: &i32| BrokerState::default().with_broker_id((*id).into());
         let data = PartitionData::default()

@@ -1,6 +1,6 @@
 //! Where groups continue in a topic, for its restore. Pure.
 
-use klamm_base::ids::{Offset, TopicId};
+use klamm_base::ids::Offset;
 
 /// The committed offset of a group, or the start offset of a share group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -11,6 +11,3 @@ pub struct GroupPosition {
     pub offset: Offset,
     pub metadata: String,
 }
-
-/// What a coordinator has removed for deleted topics.
-pub type RemovedPositions = Vec<(TopicId, GroupPosition)>;

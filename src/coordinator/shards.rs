@@ -197,29 +197,6 @@ impl<S: Shard> Shards<S> {
             .for_each(|mailbox| mailbox.notify(notice.clone()));
     }
 
-    /// Like [`Self::notify_all`], and joins the lists of the shards that can answer now. The others get the notice
-    /// when the future is polled.
-    pub fn notify_all_and_collect<T>(&self, notice: S::Request) -> Later<Vec<T>>
-    where
-        S::Request: Clone,
-        T: Send + 'static,
-        Vec<T>: From<S::Response>,
-    {
-        let answers = join_all(self.mailboxes().into_iter().map(|mailbox| {
-            let (answer, notice) = (mailbox.submit(notice.clone()), notice.clone());
-            async move {
-                answer.await.map_or_else(
-                    |_| {
-                        mailbox.notify(notice);
-                        Vec::new()
-                    },
-                    Vec::<T>::from,
-                )
-            }
-        }));
-        Box::pin(async move { answers.await.into_iter().flatten().collect() })
-    }
-
     /// Submits a request to the shard of a partition. If it cannot be decided, `failed` builds the
     /// response from the error that clients expect.
     pub(crate) fn ask<T>(

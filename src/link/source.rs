@@ -13,6 +13,7 @@ pub use klamm_client::link::source::{SourceError, ends, metadata, offsets};
 use klamm_client::metadata::Topic;
 use klamm_client::{Client, ClusterMetadata};
 use klamm_network::connection::{Address, ClientOptions, token_file};
+use klamm_protocol::links::CLIENT_ID_PREFIX;
 use klamm_protocol::links::Note;
 
 /// Larger than the largest batch that Kafka accepts by default (`socket.request.max.bytes`).
@@ -44,7 +45,7 @@ pub fn client(name: &str, link: &Link, broker: &Broker) -> Result<Client, String
         return Err("it has no address of its source".into());
     }
     let options = ClientOptions {
-        client_id: format!("klamm-link-{name}"),
+        client_id: format!("{CLIENT_ID_PREFIX}{name}"),
         resolver: broker.peers.resolver().clone(),
         connect_timeout: Duration::from_secs(5),
         request_timeout: Duration::from_secs(10),

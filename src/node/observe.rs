@@ -171,6 +171,7 @@ impl Observed {
         let hosted: Vec<Arc<Partition>> = replicas
             .topics()
             .iter()
+            .filter(|topic| !topic.is_in_trash())
             .flat_map(|topic| topic.partitions())
             .flatten()
             .collect();
@@ -338,6 +339,7 @@ fn cluster(image: &MetadataImage, this: BrokerId, offline: &OfflinePartitions) -
     let partitions = image
         .topics()
         .iter_by_id()
+        .filter(|topic| !topic.is_in_trash())
         .flat_map(|topic| topic.iter().map(|(number, p)| ((topic.id, number), p)));
     for (id, partition) in partitions {
         cluster.partitions += 1;

@@ -367,6 +367,7 @@ impl Start {
         let listening = early.unwrap_or_else(serve);
         tier.use_client(listening.links.client());
         let client = Arc::new(listening.links.client());
+        self.restarting("trash", &broker, klamm_broker::trash::upkeep::run);
         self.restarting("unread-records", &broker, move |broker, stop| {
             unread::run(broker, client.clone(), stop)
         });

@@ -95,6 +95,10 @@ fields! {
         /// Moves that will add a replica to it, and have not started.
         moves_waiting: i32,
         [tag 0] is_leaving: bool,
+        /// It has replicas of topics in the trash, which the controller moves off a leaving node.
+        [tag 1] has_trash: bool,
+        /// One of these topics, if such a partition has no leader.
+        [tag 2] offline_trash: StrBytes,
     }
 
     /// The state after the request.

@@ -23,13 +23,6 @@ fields! {
         uploads: Uploads,
     }
 
-    /// A partition of a deleted topic is uploaded to its end.
-    WholePartition {
-        topic_id: Uuid,
-        partition: i32,
-        bytes: i64,
-    }
-
     ChangeBucketRequest {
         broker_id: i32,
         broker_epoch: i64,
@@ -45,7 +38,6 @@ fields! {
         emptied: Vec<Uuid>,
         /// Deleted topics that are about to be erased.
         [tag 0] purged: Vec<Uuid>,
-        [tag 1] whole: Vec<WholePartition>,
     }
 
     /// The metadata shows what has been accepted.

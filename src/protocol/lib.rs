@@ -35,6 +35,7 @@ pub mod shape;
 pub mod share;
 pub mod share_state;
 pub mod streams;
+pub mod trash;
 pub mod voters;
 mod wire;
 

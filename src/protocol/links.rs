@@ -10,6 +10,9 @@ use super::codec::{ApiRequest, CodecError};
 use super::fields::{Field, api, fields};
 use klamm_base::metadata::links::{Link, Login, Patterns};
 
+/// With the name of a link, its client id at the source.
+pub const CLIENT_ID_PREFIX: &str = "klamm-link-";
+
 /// The empty tagged field with which a link marks its OffsetCommit. It counts only from a node.
 pub const COPY_TAG: i32 = 10_001;
 

@@ -18,8 +18,6 @@ pub const RESTORING_TOPIC: &str = "restoring-topic";
 pub const DOWNLOADING: &str = "downloading";
 /// The kind of the concern that no follower catches up with a leader. The status warns, and that node should not stop.
 pub const NO_SUCCESSOR: &str = "no-successor";
-/// The kind of the concern that only this node has the end of a deleted topic. The status warns, and it should not stop.
-pub const CLOSING_TOPICS: &str = "closing-topics";
 /// The kind of the concern that an authorizer allows everything, because it has no ACLs. The status only warns.
 pub const NO_ACLS: &str = "no-acls";
 /// The kind of the event that a replica was elected after a crash, and a longer log has appeared since.

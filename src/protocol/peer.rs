@@ -217,6 +217,8 @@ fields! {
         topic_id: Uuid,
         /// In the order of the topic's partitions in the request.
         leader_epochs: Vec<i32>,
+        /// The topic has had the name earlier. It gets the marker only if the transaction is open in it.
+        [tag 0] is_former: bool,
     }
 }
 
@@ -311,10 +313,12 @@ pub enum Purpose {
     Lag = 14,
     /// Calls for the workers of share groups. Responses do not wait.
     Workers = 15,
+    /// Erasures. Responses wait until segments are rewritten.
+    Erasure = 16,
 }
 
 impl Purpose {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::Quorum,
         Self::Control,
         Self::Requests,
@@ -329,6 +333,7 @@ impl Purpose {
         Self::Backup,
         Self::Lag,
         Self::Workers,
+        Self::Erasure,
     ];
 
     /// Whether the connection is watched. The others have short timeouts or their own heartbeats.

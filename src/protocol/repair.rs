@@ -11,6 +11,8 @@ use super::fields::{api, fields};
 /// The tag of a partition in an AlterPartition request: its leader has deleted the records before this
 /// offset.
 pub const DELETED_BEFORE: i32 = 10_000;
+/// Like [`DELETED_BEFORE`], but the records go to the trash.
+pub const TRIMMED_BEFORE: i32 = 10_010;
 /// The tag of a partition in an AlterPartition request: its leader holds new appends, and the
 /// broker with this id has the earlier ones.
 pub const SUCCESSOR: i32 = 10_003;

@@ -11,7 +11,7 @@ use super::links::Setting;
 pub const RESTORE_TAG: i32 = 10_002;
 
 /// The message with which the leader of such a topic rejects records.
-pub const BEING_RESTORED: &str = "the topic is being restored from the backup";
+pub const BEING_RESTORED: &str = "the topic is being restored";
 
 /// RestoreTopic is decoded before its rights are checked.
 pub(crate) const MAX_REQUEST_BYTES: usize = 64 << 10;
@@ -23,20 +23,33 @@ pub enum Scope {
     Point,
     /// All uploads up to a time.
     Uploads,
-    /// A deleted topic, as it was at its deletion.
+    /// A topic that release 0.6 has uploaded at its deletion.
     Deletion,
+    /// A deleted topic in the trash.
+    TrashedTopic,
+    /// The deleted records of a topic, in their places.
+    TrashedRecords,
+    /// A copy of a topic with its deleted records.
+    Copy,
 }
 
 impl Scope {
     pub fn from_code(code: i8) -> Option<Self> {
-        let all = [Self::Point, Self::Uploads, Self::Deletion];
+        let all = [
+            Self::Point,
+            Self::Uploads,
+            Self::Deletion,
+            Self::TrashedTopic,
+            Self::TrashedRecords,
+            Self::Copy,
+        ];
         all.into_iter().find(|scope| *scope as i8 == code)
     }
 }
 
 fields! {
     RestoreTopicRequest {
-        /// The name in the backup.
+        /// The name in the trash or the backup.
         source: String,
         /// The name of the new topic.
         name: String,
@@ -49,7 +62,7 @@ fields! {
         /// Deletes the topic that has the name.
         [tag 1] replaces: bool,
         [tag 2] accepts_missing: bool,
-        /// 0 for those of the original.
+        /// 0 for the default.
         [tag 3] replicas: i16,
     }
 
@@ -76,8 +89,8 @@ fields! {
         exceeds_retention_bytes: bool,
         /// The last times of other deleted topics with the same name.
         other_deletions_ms: Vec<i64>,
-        /// With an error: the nodes are still uploading the end of the deleted topic, so the request can be repeated.
-        [tag 0] is_closing: bool,
+        /// With an error: the restore waits for transactions or leaders, so the request can be repeated.
+        [tag 0] is_waiting: bool,
         /// A [`Scope`].
         [tag 1] scope: i8,
         /// Offsets of the topic that the bucket has, and that are not restored.
@@ -93,14 +106,24 @@ fields! {
         [tag 7] missing_objects: i32,
         /// A topic with this name is deleted.
         [tag 8] replaces: bool,
+        /// The offsets of that topic. They are appended if the restored one comes from the trash.
+        [tag 9] replaced_offsets: i64,
+        /// Groups get no offsets, because they still read the source.
+        [tag 10] is_without_groups: bool,
+        /// The keys of the configs that were set back.
+        [tag 11] reverted: Vec<String>,
+/// The groups with an offset or a member in the topic whose records are appended.
+[tag 12] readers: Vec<String>,
     }
 
     DescribeRestoreRequest {
         topic_id: Uuid,
         /// Only what the receiving node does itself.
         is_local: bool,
-        /// Asks only for `is_closing` and `room`. The topic is then the one in the backup.
+        /// Asks only for `room`.
         [tag 0] is_before: bool,
+        /// With `is_local`: the node first waits for this offset of the metadata.
+        [tag 1] metadata_offset: i64,
     }
 
     DescribeRestoreResponse {
@@ -110,8 +133,6 @@ fields! {
         copied: i64,
         /// Why the restore makes no progress, as sentences.
         problems: Vec<String>,
-        /// The node is still uploading the end of the deleted topic, or waits for one of its transactions.
-        [tag 0] is_closing: bool,
         /// The bytes that a restore may write on the node; −1 if that is unknown.
         [tag 1] room: i64 = -1,
         /// The objects whose records the restore has left out, since the nodes started.
@@ -135,13 +156,22 @@ fields! {
         [tag 1] accepts_missing: bool,
         /// The plan relies on what the metadata keeps of a deleted topic.
         [tag 2] is_of_deleted: bool,
-        /// The code of the `ReplicaGoal` to which the topic grows with the cluster.
-        [tag 3] replica_goal: i16,
+        /// A [`Scope`].
+        [tag 4] scope: i8,
+        /// With `replaces`: the topic that the plan has found under the name.
+        [tag 5] replaced_id: Uuid,
+        /// See `RestoreOrigin::Trash`.
+        [tag 6] read_to: Vec<i64>,
+        [tag 7] is_without_groups: bool,
     }
 
     BeginRestoreResponse {
         topic_id: Uuid,
         replicas: i32,
+        /// The configs that a topic from the trash has afterwards.
+        [tag 0] configs: Vec<Setting>,
+        /// See `RestoreTopicResponse::reverted`.
+        [tag 1] reverted: Vec<String>,
     }
 
     /// The in-sync replicas have all records of a partition.

@@ -305,7 +305,7 @@ pub fn is_resident(fetched: &[PartitionFetch]) -> bool {
 fn find(replicas: &ReplicaManager, wanted: &FetchPartition) -> Result<Arc<Partition>, ErrorCode> {
     let topic = match wanted.topic.id.is_nil() {
         false => replicas
-            .topic_by_id(wanted.topic.id)
+            .live_topic(wanted.topic.id)
             .ok_or(ErrorCode::UnknownTopicId)?,
         true => wanted
             .topic

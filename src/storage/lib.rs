@@ -7,7 +7,7 @@
 //!     manager.create_log(partition, topic_id, config, now)? → Log        manager.delete_logs(logs, now) → failures   .put_aside(log, now)?
 //!     manager.unopened(partition) → UnopenedLog   .unopened_logs()   .delete_unopened(…)?  .put_unopened_aside(…)?   .unusable_directories()
 //!     manager.request_moves(partition → directory)  .advance_moves(budget, …)  .future_logs()
-//!     manager.set_aside_records() → [SetAsideRecords]   .erase_remains(topic, scope, now) → [Remainder]   .remove_deleted_trash()
+//!     manager.set_aside_records() → [SetAsideRecords]   .erase_remains(topic, scope, now) → [Remainder]   
 //!     manager.tick(now)  .expire_set_aside(now)  .checkpoint_{recovery_points, high_watermarks, log_start_offsets}()  .shutdown(owners, close, broker_epoch)
 //!     manager.logs() → [Arc<LogShared>]   .directories() → Arc<LogDirectory>   .previous_run()   .last_epoch()   .set_offline_listener(…)
 //!

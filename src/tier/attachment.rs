@@ -9,7 +9,8 @@ use crate::restore;
 use klamm_base::events::Actor;
 use klamm_base::{ApiError, ErrorCode};
 use klamm_broker::bucket::{Bucket, Search};
-use klamm_broker::closing::ClosingTopic;
+
+use klamm_broker::trash::erasure::Target;
 use klamm_controller::ControllerHandle;
 use klamm_coordinator::shards::Later;
 use klamm_protocol::backup::{
@@ -86,14 +87,15 @@ impl Bucket for Attachment {
         })
     }
 
-    fn is_temporary(&self) -> bool {
-        self.0.upgrade().is_some_and(|tier| tier.is_temporary)
+    fn object_with(&self, erased: Target) -> Later<Result<Option<String>, String>> {
+        self.with(Err("the node is shutting down".into()), |tier| async move {
+            let found = tier.object_with(&erased).await;
+            found.map_err(|error| error.to_string())
+        })
     }
 
-    fn close(&self, topic: ClosingTopic) {
-        if let Some(tier) = self.0.upgrade() {
-            tier.close(topic);
-        }
+    fn is_temporary(&self) -> bool {
+        self.0.upgrade().is_some_and(|tier| tier.is_temporary)
     }
 
     fn step(&self, request: BackupStepRequest) -> Later<BackupStepResponse> {

@@ -38,7 +38,8 @@ pub fn matter_for_restore(old: &MetadataImage, new: &MetadataImage) -> bool {
             .is_none_or(|before| !Arc::ptr_eq(before, topic) && has_dropped_uploads(before, topic))
     };
     old.topics().partition_count() != new.topics().partition_count()
-        || new.topics().iter().any(has_changed)
+        || new.topics().iter_by_id().any(has_changed)
+        || !old.trash().has_same_renamings(new.trash())
         || old.configs() != new.configs()
         || old.access() != new.access()
         || old.links() != new.links()

@@ -278,7 +278,7 @@ impl Tier {
     /// The names of the topics whose uploads are on.
     pub(crate) fn uploaded_topics(&self, image: &MetadataImage) -> HashSet<Arc<str>> {
         let settings = self.broker.effective.settings();
-        let names = image.topics().iter().map(|topic| topic.name.clone());
+        let names = image.topics().iter_by_id().map(|topic| topic.name.clone());
         names
             .filter(|name| changes::config_of(&settings, image, name).is_uploaded())
             .collect()

@@ -47,7 +47,7 @@ impl Tier {
         let image = self.broker.metadata.image();
         let folders = self.troubles.lock().folders();
         for folder in folders {
-            let topic = image.topic_by_id(folder.topic_id);
+            let topic = image.live_topic(folder.topic_id);
             let state = topic
                 .and_then(|topic| topic.partition(folder.partition))
                 .filter(|it| it.leader == self.broker.id);
@@ -58,7 +58,7 @@ impl Tier {
                 };
                 let is_replaced =
                     bad.object.kind == Kind::Manifest && bad.object.upload != manifest.name;
-                is_replaced || bad.offsets.end <= manifest.start.max(state.deleted_before)
+                is_replaced || bad.offsets.end <= manifest.start.max(state.hidden_before())
             });
         }
     }
@@ -97,20 +97,6 @@ impl Tier {
         })
     }
 
-    /// Why the last attempt of an upload has failed, even if that has not lasted yet.
-    pub(crate) fn upload_failure(&self) -> Option<String> {
-        let of_partition = (self.uploader.led.lock().values())
-            .find_map(|led| Some(led.failing.as_ref()?.why.clone()));
-        let of_cluster = self
-            .troubles
-            .lock()
-            .cluster
-            .as_ref()
-            .map(|it| it.why.clone());
-        let obstacle = self.obstacle().map(|it| it.problem);
-        obstacle.or(of_partition).or(of_cluster)
-    }
-
     fn failing(&self) -> Option<Concern> {
         let now = self.broker.clock.mono();
         let lasts = |failing: &&Failing| now.since(failing.since) >= FAILING_FOR;
@@ -142,10 +128,6 @@ impl Tier {
             (
                 "delete the objects of deleted topics",
                 troubles.deleted_topics.as_ref(),
-            ),
-            (
-                "upload the end of a deleted topic, whose files stay meanwhile",
-                troubles.endings.as_ref().filter(|it| is_recent(it, now)),
             ),
             // The partition may have another leader by now.
             (

@@ -114,7 +114,7 @@ impl Tier {
         Ok(())
     }
 
-    /// Ends the last uploads of deleted topics, and lets no restore of them begin. Returns them, except those whose
+    /// Lets no restore of these deleted topics begin. Returns them, except those whose
     /// restore has begun.
     pub(crate) async fn give_up(&self, mut ids: Vec<TopicId>) -> Result<Vec<TopicId>, StoreError> {
         let is_restorable = |id: &TopicId| {

@@ -13,6 +13,7 @@ use klamm_base::ids::BrokerId;
 use klamm_base::metadata::MetadataImage;
 use klamm_base::metrics::bucket::{BucketGauges, UploadGauges};
 use klamm_base::tasks::join_all;
+use klamm_base::topic_name::is_trash_name;
 use klamm_protocol::bucket::{
     DescribeBucketRequest, DescribeBucketResponse, NodeAtBucket, UploadedTopic,
 };
@@ -49,6 +50,7 @@ impl Tier {
             if all.partitions as usize != image.topics().partition_count() {
                 self.doubt(&mut all);
             }
+            all.topics.retain(|it| !is_trash_name(&it.name));
             let without = all
                 .topics
                 .iter()
@@ -161,7 +163,11 @@ impl Tier {
         let described = self
             .has_bucket(&self.broker.metadata.image())
             .then(|| self.describe_here())?;
-        let topics = described.topics.into_iter().map(|topic| UploadGauges {
+        let visible = described
+            .topics
+            .into_iter()
+            .filter(|it| !is_trash_name(&it.name));
+        let topics = visible.map(|topic| UploadGauges {
             topic: topic.name.into(),
             uploaded_bytes: topic.uploaded_bytes,
             waiting_bytes: topic.waiting_bytes,

@@ -10,11 +10,11 @@
 mod attachment;
 mod catalog;
 mod changes;
-mod closing;
 mod cluster;
 mod concerns;
 mod deleted_topics;
 mod describe;
+mod erased;
 mod fetch;
 pub mod format;
 mod lineage;
@@ -82,14 +82,12 @@ pub struct Tier {
     points: Points,
     started: Instant,
     topic_restores: topic_restore::TopicRestores,
-    closings: closing::Closings,
     runtime: tokio::runtime::Handle,
-    tasks: TaskTracker,
     stop: CancellationToken,
 }
 
 impl Tier {
-    /// Does no work unless this node has a URL, or its cluster a bucket. `store` replaces that of the URL.
+    /// Only restores topics, unless this node has a URL or its cluster a bucket. `store` replaces that of the URL.
     pub fn start(
         broker: &Arc<Broker>,
         store: Option<Arc<dyn Store>>,
@@ -127,9 +125,7 @@ impl Tier {
             points: Points::default(),
             started: Instant::now(),
             topic_restores: Default::default(),
-            closings: Default::default(),
             runtime: tokio::runtime::Handle::current(),
-            tasks: tasks.clone(),
             stop: stop.clone(),
         });
         tier.attach();
@@ -140,6 +136,14 @@ impl Tier {
     }
 
     async fn run(self: Arc<Self>) {
+        let restores = self.broker.restarter().task("topic-restores");
+        tokio::join!(
+            restores.keep_running(|| self.clone().restore_topics()),
+            self.clone().use_bucket(),
+        );
+    }
+
+    async fn use_bucket(self: Arc<Self>) {
         let is_due = |image: &MetadataImage| {
             image.broker(self.broker.id).is_some() && self.has_bucket(image)
         };
@@ -148,10 +152,9 @@ impl Tier {
         let task = |name: &str| self.broker.restarter().task(name);
         if self.is_temporary {
             self.ownership.lock().standing = Standing::Temporary;
-            tokio::join!(
-                task("bucket-watch").keep_running(|| self.clone().raise_concerns()),
-                task("topic-restores").keep_running(|| self.clone().restore_topics()),
-            );
+            task("bucket-watch")
+                .keep_running(|| self.clone().raise_concerns())
+                .await;
             return;
         }
         tokio::join!(
@@ -164,7 +167,6 @@ impl Tier {
             task("deleted-topics").keep_running(|| self.clone().keep_deleting_topics()),
             task("bucket-watch").keep_running(|| self.clone().raise_concerns()),
             task("refill").keep_running(|| self.clone().refill()),
-            task("topic-restores").keep_running(|| self.clone().restore_topics()),
         );
     }
 

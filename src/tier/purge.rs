@@ -6,24 +6,34 @@
 use std::sync::Arc;
 
 use crate::Tier;
+use crate::erased::LISTED_OBJECTS;
 use crate::format::names::{is_of_topic, topic_folder};
 use crate::restore::{self, RestoreOptions};
 use crate::store::StoreError;
 use klamm_base::ids::TopicId;
 use klamm_protocol::backup::{Outcome, PartitionProblem};
-
-/// Enough to find one of klamm's objects among others.
-const LISTED_OBJECTS: usize = 100;
+use klamm_protocol::trash::{Cause, EmptyTrashRequest};
 
 impl Tier {
-    /// Returns their ids and names.
+    /// Also empties the trash. Returns the ids and names of the deleted topics.
     pub(crate) async fn give_up_deleted_topics(
         &self,
     ) -> Result<Vec<(TopicId, String)>, StoreError> {
+        let before = Arc::clone(&self.broker.metadata.image());
+        if !before.trash().is_empty() {
+            let all = EmptyTrashRequest {
+                up_to_ms: Some(i64::MAX),
+                ..EmptyTrashRequest::default()
+            };
+            let emptied = self.broker.empty_trash(Cause::Erased, all).await;
+            emptied
+                .map_err(|error| StoreError::Failed(format!("cannot empty the trash: {error}")))?;
+        }
         let image = Arc::clone(&self.broker.metadata.image());
         let name_of = |id: TopicId| {
-            let topic = image.bucket().restorable_topic(id);
-            topic.map_or_else(|| topic_folder(id), |topic| topic.name.to_string())
+            let trashed = before.trash().renaming(id).map(|it| it.name());
+            let name = trashed.or(image.bucket().restorable_topic(id).map(|it| &it.name));
+            name.map_or_else(|| topic_folder(id), |name| name.to_string())
         };
         let restorable = image.bucket().restorable_topics().map(|(id, _)| id);
         self.give_up(restorable.collect()).await?;

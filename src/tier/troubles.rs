@@ -45,8 +45,6 @@ pub struct Troubles {
     /// Of snapshots.
     pub cluster: Option<Failing>,
     pub deleted_topics: Option<Failing>,
-    /// Of the last uploads of deleted topics.
-    pub endings: Option<Failing>,
 }
 
 impl Failing {

@@ -1,82 +1,45 @@
-//! A deleted topic comes back whole.
+//! Deleted topics and records, with a trash and a bucket.
 
 use serde_json::json;
 
 use super::points::{backup_now, committed};
 use super::restore::DEFAULT_INTERVAL;
 use super::*;
-use crate::support::cluster::Cluster;
-use crate::transactions::by_hand::{Speaks, Txn, patiently};
+use crate::undo::files_with;
 
 #[test]
-fn all_records_and_the_last_offsets_of_groups_return_without_a_restore_point() {
-    let (mut site, _directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
-    backup_now(&site.at);
-    site.at
-        .ok("topic create t -p 3 --config max.message.bytes=77777");
-    write(&mut site.client, "t", 0..50);
-    assert_eq!(site.client.commit("billing", "t", 45), None);
-    let work = |at: &Terminal, count: usize| {
-        at.ok(&format!(
-            "consume t --share-group workers --from-beginning -n {count} -f %o,"
-        ))
-    };
-    work(&site.at, 50);
-    write(&mut site.client, "t", 50..51);
+fn topic_comes_from_the_trash_with_records_that_are_only_in_the_bucket_or_not_in_it() {
+    let (mut site, mock) = Site::with_mock(&[TRASH]);
+    site.tiered("t", &[3]);
+    mock.hold(true);
+    write(&mut site.client, "t", 3..5);
     site.client.delete_topic("t");
-
-    let report = site.at.json("topic restore t");
-    assert_eq!(
-        (&report["state"], &report["incomplete_partitions"]),
-        (&json!("deletion"), &json!([]))
-    );
-    assert_reads(&mut site.client, "t", 0..51);
-    assert_eq!(patiently(|| site.client.committed("billing", "t")), Ok(45));
-    assert_eq!(work(&site.at, 1).trim(), "50,");
-    assert!(site.at.ok("topic describe t").contains("77777"));
-    assert_eq!(
-        site.at.json("backup list")["deleted_topics"][0]["is_complete"],
-        true
-    );
+    site.node.kill();
+    mock.hold(false);
+    site.start_again();
+    assert_eq!(site.at.json("topic restore t")["from_trash"], true);
+    assert_reads(&mut site.client, "t", 0..5);
+    site.await_offset("t", LAST_UPLOADED, 4);
 }
 
 #[test]
-fn transactions_keep_their_outcomes_even_if_they_end_after_the_deletion() {
-    let (mut site, _directory) = Site::with_directory(&[DEFAULT_INTERVAL, LONG_RETENTION]);
-    site.at.ok("topic create debits credits");
+fn deleted_records_return_in_place_from_the_bucket() {
+    let (mut site, _directory) = Site::with_directory(&[TRASH, ONE_POINT]);
+    site.tiered("t", &[3, 3]);
+    assert_eq!(site.client.delete_records("t", 6), Ok(6));
     backup_now(&site.at);
-    let names = ["early", "committed", "aborted"];
-    let versions = [Speaks::V2, Speaks::V1, Speaks::V2];
-    let mut all = [0, 1, 2].map(|n| Txn::init(&mut site.client, names[n], versions[n]));
-    for (txn, name) in all.iter_mut().zip(names) {
-        for topic in ["debits", "credits"] {
-            txn.send(&mut site.client, topic, 0, name).unwrap();
-        }
-    }
-    all[0].end(&mut site.client, true);
-    site.client.produce("credits", &[b"plain"]);
-    site.client.delete_topic("credits");
-    site.at.ok("topic create credits");
-    all[1].end(&mut site.client, true);
-    all[2].end(&mut site.client, false);
-    // The next outcome of the same producer belongs to the new topic.
-    all[2].send(&mut site.client, "credits", 0, "new").unwrap();
-    all[2].end(&mut site.client, true);
-
+    site.restart();
     assert_eq!(
-        site.at.json("topic restore credits --replace")["unknown_transactions"],
-        0
+        fetch(&mut site.client, "t", 0),
+        Err(ErrorCode::OffsetOutOfRange)
     );
-    assert_eq!(committed(&site.at, "debits"), ["early", "committed"]);
-    assert_eq!(
-        committed(&site.at, "credits"),
-        ["early", "committed", "plain"]
-    );
+    site.at.ok("topic restore t");
+    assert_reads(&mut site.client, "t", 0..6);
 }
 
 #[test]
-fn replace_takes_the_name_back_and_can_be_undone_in_turn() {
-    let (mut site, _directory) = Site::with_directory(&[DEFAULT_INTERVAL, LONG_RETENTION]);
+fn replace_from_the_backup_counts_the_records_that_it_removes_and_can_be_undone() {
+    let (mut site, _directory) = Site::with_directory(&[TRASH, DEFAULT_INTERVAL, LONG_RETENTION]);
     site.at.ok("topic create t");
     site.client.produce("t", &[b"old"]);
     let point = backup_now(&site.at);
@@ -86,103 +49,19 @@ fn replace_takes_the_name_back_and_can_be_undone_in_turn() {
         &["no deleted topic", "--at"],
     );
     site.client.produce("t", &[b"last"]);
-    site.client.delete_topic("t");
-    site.at.ok("topic create t");
-    site.client.produce("t", &[b"new"]);
-    site.at.fails(1, "topic restore t", &["--replace"]);
-
-    site.at.ok("topic restore t --replace");
+    let line = format!("topic restore t --at {point} --replace");
+    site.at.fails(1, &line, &["about 2 records", "--yes"]);
     assert_eq!(committed(&site.at, "t"), ["old", "last"]);
-    let replaced = &site.at.json("backup list")["deleted_topics"][1]["last_seen"];
-    site.at
-        .ok(&format!("topic restore t --at {replaced} --as meanwhile"));
-    assert_eq!(committed(&site.at, "meanwhile"), ["new"]);
-    let said = site
-        .at
-        .ok(&format!("topic restore t --at {point} --replace"));
-    assert!(
-        said.contains("For all records up to its deletion"),
-        "{said}"
-    );
+
+    site.at.ok(&format!("{line} --yes"));
     assert_eq!(committed(&site.at, "t"), ["old"]);
-
-    site.at
-        .ok("topic create unsaved --config remote.storage.enable=false");
-    site.at.fails(
-        1,
-        &format!("topic restore t --at {point} --as unsaved --replace"),
-        &["would be lost"],
-    );
-}
-
-#[test]
-fn the_deletion_does_not_wait_for_the_store_and_the_files_wait_for_their_upload() {
-    let (mut site, mock) = Site::with_mock(&[DEFAULT_INTERVAL]);
-    site.at.ok("topic create t");
-    backup_now(&site.at);
-    mock.hold(true);
-    write(&mut site.client, "t", 0..40);
-    site.client.delete_topic("t");
-    let has_files = |site: &Site| {
-        files(site.node.data())
-            .iter()
-            .any(|it| it.to_str().unwrap().contains("-delete/"))
-    };
-    site.at.ok("topic create t");
-    write(&mut site.client, "t", 0..1);
-    assert!(has_files(&site));
-    let status = site.at.run("cluster status --can-stop 1");
-    assert!((status.stdout + &status.stderr).contains("the end of a deleted topic"));
-    mock.hold(false);
-    site.at.ok("topic restore t --replace");
-    site.at
-        .fails(1, "topic restore t --replace", &["restored already"]);
-    assert_reads(&mut site.client, "t", 0..40);
-    eventually("the removal of the files", || {
-        (!has_files(&site)).then_some(())
-    });
-}
-
-#[test]
-fn a_restore_says_so_if_the_node_was_lost_before_the_last_upload() {
-    let (mut site, mock) = Site::with_mock(&[DEFAULT_INTERVAL]);
-    site.at.ok("topic create t");
-    write(&mut site.client, "t", 0..2);
-    backup_now(&site.at);
-    mock.hold(true);
-    write(&mut site.client, "t", 2..3);
-    site.client.delete_topic("t");
-    site.node.kill();
-    mock.hold(false);
-    site.start_again();
-    assert!(site.at.ok("backup list").contains("may lack records"));
-    let said = site.at.ok("topic restore t");
-    assert!(said.contains("may lack their last records: 0."), "{said}");
-    assert_reads(&mut site.client, "t", 0..2);
-}
-
-#[test]
-fn each_leader_of_a_cluster_uploads_its_part_even_if_it_stops_at_once() {
-    let directory = Directory::new();
-    let mut cluster = Cluster::start(
-        3,
-        &[&QUICK[..], &[DEFAULT_INTERVAL, &directory.setting()]].concat(),
-    );
-    let at = Terminal::of(cluster.nodes[0].bootstrap());
-    at.ok("topic create t -p 6 -r 3");
-    eventually("a restore point", || {
-        (at.run("backup now").code == Some(0)).then_some(())
-    });
-    let lines: String = (0..300).map(|n| format!("{n}:{n}\n")).collect();
-    at.ok_with(&lines, "produce t --key-separator :");
-    at.ok("topic delete t");
-    cluster.nodes[2].stop();
-    let report = at.json("topic restore t");
-    assert_eq!(
-        (&report["offsets"], &report["replication_factor"]),
-        (&json!(300), &json!(2))
-    );
-    assert_eq!(committed(&at, "t").len(), 300);
+    let replaced = &site.at.json("topic list --deleted")[0];
+    assert_eq!(replaced["replaced"], json!(true));
+    site.at.ok(&format!(
+        "topic restore t --at {} --as before",
+        replaced["deleted_at"]
+    ));
+    assert_eq!(committed(&site.at, "before"), ["old", "last"]);
 }
 
 #[test]
@@ -201,47 +80,33 @@ fn the_topic_of_the_schemas_is_restored_beside_the_registry() {
 }
 
 #[test]
-fn a_topic_is_not_called_complete_without_the_outcomes_of_its_transactions() {
-    let (mut site, _directory) = Site::with_directory(&[DEFAULT_INTERVAL, LONG_RETENTION]);
-    site.at.ok("topic create known unknown");
-    backup_now(&site.at);
-    let mut all = ["known", "unknown"].map(|topic| {
-        let mut txn = Txn::init(&mut site.client, topic, Speaks::V2);
-        txn.send(&mut site.client, topic, 0, "open").unwrap();
-        site.client.delete_topic(topic);
-        txn
-    });
-    all[0].end(&mut site.client, true);
-    let states = |at: &Terminal| {
-        let listed = at.json("backup list");
-        [0, 1].map(|n| listed["deleted_topics"][n]["is_complete"] == true)
-    };
-    eventually("the outcome", || states(&site.at)[0].then_some(()));
-    site.node.stop();
-    site.start_again();
-    assert_eq!(states(&site.at), [true, false]);
-    assert!(
+fn erasures_name_the_bucket_until_it_is_purged() {
+    let (site, directory) = Site::with_directory(&[TRASH]);
+    site.at.ok("topic create whole records");
+    site.at
+        .ok("topic create keys --config cleanup.policy=compact");
+    for topic in ["whole", "records", "keys"] {
         site.at
-            .ok("cluster events")
-            .contains("before its open transactions ended")
-    );
-}
-
-#[test]
-fn replace_deletes_no_topic_while_uploads_fail() {
-    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
-    site.at.ok("topic create t");
-    write(&mut site.client, "t", 0..1);
-    let point = backup_now(&site.at);
-    site.at.ok("topic create blocked");
-    let id = site.at.json("topic describe blocked")[0]["id"].clone();
-    // A file is in the place of its folder.
-    fs::write(directory.root().join(id.as_str().unwrap()), "").unwrap();
-    write(&mut site.client, "blocked", 0..1);
-    site.at.run("backup now");
-    site.at.fails(
-        1,
-        &format!("topic restore t --at {point} --replace"),
-        &["uploads fail"],
-    );
+            .ok_with("1:SECRET\n", &format!("produce {topic} --key-separator :"));
+        site.at
+            .ok_with("2:kept\n", &format!("produce {topic} --key-separator :"));
+    }
+    backup_now(&site.at);
+    let lines = [
+        "topic delete whole --permanent",
+        "topic delete-records records --offset 1 --permanent",
+        "topic erase keys --key 1",
+    ];
+    // The second attempt no longer finds the topic in the trash.
+    for line in lines.iter().chain(&lines) {
+        site.at
+            .run(line)
+            .failed(1, line, &["the bucket", "klamm backup purge"]);
+    }
+    assert_eq!(files_with(site.node.data(), "SECRET"), [""; 0]);
+    site.at.ok("backup purge --yes");
+    assert_eq!(files_with(&directory.root(), "SECRET"), [""; 0]);
+    for line in lines {
+        site.at.ok(line);
+    }
 }

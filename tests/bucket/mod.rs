@@ -57,6 +57,9 @@ pub const QUICK: [&str; 9] = [
 ];
 /// Only the newest restore point stays, so that garbage goes at once.
 const ONE_POINT: &str = "remote.log.delete.delay.ms=0";
+/// Otherwise, a deleted topic would not come from the bucket.
+const NO_TRASH: &str = "log.trash.retention.ms=0";
+const TRASH: &str = "log.trash.retention.ms=86400000";
 /// The records of `Client::produce` have old timestamps.
 const LONG_RETENTION: &str = "log.retention.ms=3153600000000";
 const TIERED: &str = "--config local.retention.ms=1";
@@ -110,7 +113,7 @@ impl Directory {
 }
 
 /// A node may be deleting them.
-fn files(dir: &Path) -> BTreeSet<PathBuf> {
+pub fn files(dir: &Path) -> BTreeSet<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let below = entries.flat_map(|entry| {
         if entry.file_type().unwrap().is_dir() {
@@ -140,7 +143,7 @@ impl Site {
 
     fn launch(settings: &[String], more: &[&str]) -> Launch {
         let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-        Launch::with(&[&QUICK, &settings[..], more].concat()).on_own_port()
+        Launch::with(&[&QUICK[..], &[NO_TRASH], &settings[..], more].concat()).on_own_port()
     }
 
     /// Waits until the cluster owns the bucket.

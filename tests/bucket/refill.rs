@@ -115,7 +115,7 @@ fn all_replicas_download_also_those_that_are_added_later() {
 #[test]
 fn followers_keep_their_download_and_still_follow_deletions() {
     let directory = Directory::new();
-    let cluster = Cluster::start(2, &[&QUICK[..], &[&directory.setting()]].concat());
+    let cluster = Cluster::start(2, &[&QUICK[..], &[NO_TRASH, &directory.setting()]].concat());
     let (at, mut client) = (Terminal::of(cluster.bootstrap()), cluster.connect(0));
     at.ok(&format!("topic create t --replica-assignment 1:2 {TIERED}"));
     write(&mut client, "t", 0..70);

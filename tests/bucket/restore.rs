@@ -224,7 +224,7 @@ fn an_accepted_loss_is_a_gap_wherever_it_is() {
 
 #[test]
 fn a_restore_names_the_access_that_returns_and_gives_no_schema_id_again() {
-    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+    let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL, TRASH]);
     site.at.ok("user create former");
     site.at.ok("user create stays");
     site.at.ok("topic create gone");
@@ -237,6 +237,7 @@ fn a_restore_names_the_access_that_returns_and_gives_no_schema_id_again() {
     let given = register(&site, "\"int\"");
     site.at.ok("user delete former");
     site.at.ok("topic create short-lived");
+    write(&mut site.client, "short-lived", 0..1);
     site.client.delete_topic("short-lived");
     site.at.ok("backup now");
     site.node.kill();

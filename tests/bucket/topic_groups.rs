@@ -38,14 +38,22 @@ fn groups_with_members_continue_where_they_were() {
     site.at.ok("backup now");
     site.client.delete_topic("jobs");
 
-    for name in ["jobs", "beside"] {
-        site.at.ok(&format!("topic restore jobs --as {name}"));
-        assert_eq!(patiently(|| site.client.committed("billing", name)), Ok(3));
-        assert_eq!(site.client.call(1, &member).error_code, 0);
-        let mut worker = Session::open(site.node.address(), name, 0).unwrap();
-        assert_eq!(worker.take(1)[0].0, 2);
-        site.at.ok("backup now");
-    }
+    site.at.ok("topic restore jobs");
+    assert_eq!(
+        patiently(|| site.client.committed("billing", "jobs")),
+        Ok(3)
+    );
+    assert_eq!(site.client.call(1, &member).error_code, 0);
+    let mut worker = Session::open(site.node.address(), "jobs", 0).unwrap();
+    assert_eq!(worker.take(1)[0].0, 2);
+
+    // The groups would have a lag in a topic that they never read.
+    site.at.ok("backup now");
+    site.at.ok("topic restore jobs --as beside");
+    assert_eq!(
+        patiently(|| site.client.committed("billing", "beside")),
+        Ok(-1)
+    );
 }
 
 #[test]

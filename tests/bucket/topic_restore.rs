@@ -90,7 +90,7 @@ fn a_deleted_topic_returns_with_its_offsets_configs_and_groups() {
             .contains("The restore is complete")
     );
     site.at
-        .fails(1, "topic restore orders", &["its restore is complete"]);
+        .fails(1, "topic restore orders", &["restored already"]);
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn restored_records_arrive_at_their_restore() {
 #[test]
 fn clients_wait_while_a_restore_survives_its_command_and_its_leader() {
     let directory = Directory::new();
-    let mut cluster = Cluster::start(3, &[&QUICK[..], &[&directory.setting()]].concat());
+    let mut cluster = Cluster::start(3, &[&QUICK[..], &[NO_TRASH, &directory.setting()]].concat());
     let at = Terminal::of(cluster.bootstrap());
     at.ok("topic create t -r 3");
     // At the lowest rate, each node gets only its first upload.
@@ -194,6 +194,7 @@ fn clients_wait_while_a_restore_survives_its_command_and_its_leader() {
     at.ok(&format!(
         "config alter --broker-defaults --add-config {RATE}=1"
     ));
+    at.ok("topic delete t");
     begin_restore(&cluster.bootstrap(), "copy");
     let leader = cluster.leader("copy", 0);
 
@@ -460,7 +461,7 @@ fn restored_topics_get_their_replicas_when_the_cluster_grows() {
         ("copy", 3),
         ("two", 2),
         ("one", 1),
-        ("deleted-one", 1),
+        ("deleted-one", 3),
         ("asked", 1),
     ] {
         cluster.wait_until_in_sync(topic, replicas);

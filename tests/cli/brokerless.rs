@@ -92,6 +92,7 @@ fn config_keys_needs_no_broker() {
             "audit.retention.ms",
             "log.retention.ms",
             "log.cleaner.delete.retention.ms",
+            "log.trash.retention.ms",
             "log.local.retention.ms",
             "delete.retention.ms",
             "local.retention.ms",

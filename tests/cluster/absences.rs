@@ -14,7 +14,13 @@ const TOPIC: &str = "orders";
 
 #[test]
 fn delete_records_waits_for_followers_and_a_recreated_topic_gets_no_old_records() {
-    let mut cluster = Cluster::start(2, &["broker.session.timeout.ms=60000"]);
+    let mut cluster = Cluster::start(
+        2,
+        &[
+            "broker.session.timeout.ms=60000",
+            "log.trash.retention.ms=0",
+        ],
+    );
     let create = format!("topic create {TOPIC} --replica-assignment 1:2");
     cluster.runs(&create);
     cluster.write(TOPIC, 10);
@@ -32,6 +38,7 @@ fn delete_records_waits_for_followers_and_a_recreated_topic_gets_no_old_records(
     cluster.nodes[1].resume();
     assert_eq!(cluster.connect(0).delete_records(TOPIC, 4), Ok(4));
 
+    cluster.runs("config alter --broker-defaults --config log.trash.retention.ms=1d");
     cluster.nodes[1].stop();
     cluster.runs(&format!("topic delete {TOPIC}"));
     cluster.runs(&create);

@@ -178,7 +178,10 @@ fn follower_holds_fetches_at_its_end_and_leaves_other_offsets_to_the_leader() {
 
     assert_eq!(leader.delete_records(TOPIC, 10), Ok(10));
     for offset in [5, 99] {
-        assert_eq!(summary(fetch(&mut follower, offset, 0)), (None, 1, false));
+        // The follower learns of the deletion from the metadata.
+        cluster.wait_for("a follower that sends consumers back", || {
+            (summary(fetch(&mut follower, offset, 0)) == (None, 1, false)).then_some(())
+        });
         let at_leader = summary(fetch(&mut cluster.connect(0), offset, 0));
         assert_eq!(at_leader.0, Some(ErrorCode::OffsetOutOfRange));
         let without_rack = follower.try_fetch(TOPIC, 0, offset, 1).err();

@@ -209,12 +209,7 @@ fn unopenable_log_is_not_served_and_stays_unchanged() {
         .unwrap()
         .map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned())
         .collect();
-    assert!(
-        names
-            .iter()
-            .any(|name| name.starts_with("t-0.") && name.ends_with("-delete")),
-        "{names:?}"
-    );
+    assert!(names.iter().any(|name| name.starts_with("t~")), "{names:?}");
     broker.stop();
 }
 

@@ -421,7 +421,7 @@ fn compacted_records_free_their_key_and_are_counted() {
     wait_for_row(&broker, json!({"waiting_for_key": 3, "lag": 4}));
     klamm(
         &broker,
-        "config alter --broker-defaults --config log.cleanup.policy=compact --yes",
+        "config alter --broker-defaults --config log.cleanup.policy=compact --config log.trash.retention.ms=0 --yes",
     );
     eventually("compaction", || {
         (klamm(

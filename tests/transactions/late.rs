@@ -98,6 +98,7 @@ impl Watched {
         let epochs = MarkerEpochs {
             topic_id,
             leader_epochs: vec![leader_epoch],
+            is_former: false,
         };
         let topic = WritableTxnMarkerTopic::default()
             .with_name(topic_name("t"))

@@ -17,7 +17,7 @@ use crate::deliberate_bug::{Bug, has_bug};
 use crate::ids::BrokerId;
 
 /// Broker keys that must have one value, although no topic key has them as its default.
-const BROKER_KEYS: [&str; 10] = [
+const BROKER_KEYS: [&str; 11] = [
     AUDIT_RETENTION,
     "cluster.voters",
     "cluster.voter.timeout.ms",
@@ -28,6 +28,7 @@ const BROKER_KEYS: [&str; 10] = [
     "transactional.id.expiration.ms",
     "producer.id.expiration.ms",
     "remote.log.delete.delay.ms",
+    "log.trash.retention.ms",
 ];
 
 /// The values of one node.
@@ -114,6 +115,7 @@ impl Family {
             | "log.local.retention.ms"
             | "log.local.retention.bytes"
             | "remote.log.delete.delay.ms"
+            | "log.trash.retention.ms"
             | "log.cleaner.delete.retention.ms"
             | "log.cleaner.min.compaction.lag.ms"
             | "log.cleaner.max.compaction.lag.ms"

@@ -35,6 +35,7 @@ pub mod protection;
 pub mod render;
 pub mod replicas;
 pub mod resource;
+pub mod retention;
 pub mod secrets;
 pub mod settings;
 pub mod sign_on;

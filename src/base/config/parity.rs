@@ -76,6 +76,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("share.isolation.level", "Kafka's default is `read_uncommitted`."),
     ("offsets.retention.minutes", "Kafka's default is seven days."),
     ("log.retention.unread.min.free.percent", "Only in klamm. Kafka deletes expired records whether or not they were read."),
+    ("log.trash.retention.ms", "Only in klamm. In Kafka, a deletion is final."),
     ("max.decompressed.message.bytes", "In Kafka, compaction and lookups by time fail on stored records above the limit. klamm checks only new records."),
     ("anonymous.allowed.networks", "Only in klamm. Kafka serves every address."),
     ("sasl.oauthbearer.required.claims", "Only in klamm."),

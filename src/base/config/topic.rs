@@ -6,10 +6,10 @@ pub use super::def::topic::{
 };
 use super::mirror::{Mirror, MirrorState};
 use super::replicas::{MIN_INSYNC_REPLICAS, MinIsr};
+use super::retention::RETENTION_MS;
 use super::settings::{Overrides, Settings};
 
 pub(super) const ENABLE: &str = "remote.storage.enable";
-const RETENTION: &str = "retention.ms";
 pub const DEFAULT_RETENTION_MS: i64 = 604_800_000;
 pub const DELIVERY_DELAY_MAX: &str = "delivery.delay.max.ms";
 
@@ -21,7 +21,7 @@ impl TopicConfig {
             config.min_insync_replicas = MinIsr::Derived;
         }
         config.has_chosen_retention =
-            overrides.contains_key(RETENTION) || settings.has_chosen_default(RETENTION);
+            overrides.contains_key(RETENTION_MS) || settings.has_chosen_default(RETENTION_MS);
         // A default must not delete the uploads of all topics that inherit it.
         config.drops_uploads = config.deletes_on_disable
             && !config.has_remote_storage
@@ -36,6 +36,11 @@ impl TopicConfig {
         self.cleanup_delete
             && !self.has_chosen_retention
             && self.retention_ms == DEFAULT_RETENTION_MS
+    }
+
+    /// Whether the cleaner may compact the log now.
+    pub fn allows_compaction(&self) -> bool {
+        self.cleanup_compact && !self.trash.is_deleted && !self.trash.delays_compaction
     }
 
     /// `None` unless a link still copies this topic. Only the link writes to it then.

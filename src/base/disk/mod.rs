@@ -67,6 +67,7 @@ pub enum LockAttempt {
 /// Size and free space of a file system in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
+    /// Without the blocks that the file system reserves, so that percentages are those of `df`.
     pub total: u64,
     /// Bytes that this process can still write.
     pub free: u64,

@@ -53,6 +53,7 @@ pub enum Kind {
     RecordsDeleted,
     SchemasDeleted,
     TopicRestored,
+    TrashEmptied,
     ConfigChanged,
     UserChanged,
     UserDeleted,
@@ -102,7 +103,7 @@ impl Kind {
             TopicCreated | PartitionsAdded | TopicDeleted | TopicRestored | ConfigChanged
             | UserChanged | UserDeleted | QuotaChanged | AclCreated | AclDeleted | OffsetsReset
             | OffsetsDeleted | GroupDeleted | LinkChanged | MirrorChanged | RecordsDeleted
-            | SchemasDeleted | JobSkipped => Part::Changes,
+            | SchemasDeleted | JobSkipped | TrashEmptied => Part::Changes,
             GroupRebalance | MemberRemoved | DeletedUnread | JobsGivenUp | GroupStopped
             | OffsetsExpired => Part::Groups,
         }

@@ -158,6 +158,12 @@ impl ConfigsImage {
         })
     }
 
+    pub(super) fn rename_topic(&mut self, from: &str, to: &Arc<str>) {
+        if let Some(configs) = self.topics.remove(from) {
+            self.topics.insert(to.clone(), configs);
+        }
+    }
+
     pub(crate) fn set(
         &mut self,
         resource: &ConfigResource,

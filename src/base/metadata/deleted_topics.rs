@@ -1,8 +1,7 @@
-//! What the metadata keeps of a deleted topic, so that it can be restored (decision 0071).
+//! What the metadata keeps of a topic that release 0.6 has deleted, so that it can be restored from the bucket.
 
 use std::sync::Arc;
 
-use super::replica_goal::ReplicaGoal;
 use super::wire::{DecodeError, Reader, Writer};
 use crate::config::Overrides;
 use crate::ids::{LeaderEpoch, TimestampMs};
@@ -12,8 +11,6 @@ pub struct DeletedTopic {
     pub name: Arc<str>,
     pub deleted_ms: TimestampMs,
     pub replicas: i16,
-    /// See [`MetadataImage::goal_of_copy`](super::MetadataImage::goal_of_copy). A tagged field of the record.
-    pub replica_goal: Option<ReplicaGoal>,
     pub configs: Overrides,
     pub partitions: Vec<DeletedPartition>,
 }
@@ -58,7 +55,6 @@ impl DeletedTopic {
             name: r.text()?,
             deleted_ms: r.i64()?,
             replicas: r.i16()?,
-            replica_goal: None,
             configs: r.list(2, |r| Ok((r.str()?.to_owned(), r.str()?.to_owned())))?,
             partitions: r.list(3, |r| {
                 Ok(DeletedPartition {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::configs::ConfigResource;
 use super::image::MetadataImage;
+use super::trash::ALL_TOPICS;
 use crate::ids::{BrokerId, TopicId};
 
 /// The partitions of one topic that were created or changed.
@@ -29,7 +30,11 @@ pub struct MetadataDelta {
     pub brokers: BTreeSet<BrokerId>,
     pub features: bool,
     pub defaults: bool,
+    /// The former retention of all topics.
+    pub former_defaults: bool,
     pub producer_ids: bool,
+    /// The name of a topic, or a restore: the offsets of groups may belong elsewhere.
+    pub names: bool,
     /// ACLs, credentials, quotas or delegation tokens.
     pub access: bool,
     /// Another controller became active.
@@ -43,6 +48,9 @@ impl MetadataDelta {
             features: old.features != new.features,
             defaults: old.defaults != new.defaults || old.bucket.claim() != new.bucket.claim(),
             access: old.access != new.access,
+            names: !old.trash.has_same_renamings(&new.trash) || old.restores != new.restores,
+            former_defaults: old.trash.former_retention(ALL_TOPICS)
+                != new.trash.former_retention(ALL_TOPICS),
             producer_ids: old.next_producer_id() != new.next_producer_id(),
             controller: old.claim_epoch() != new.claim_epoch(),
             ..Self::default()
@@ -65,11 +73,13 @@ impl MetadataDelta {
                 .collect();
             if old.links().mirror(topic.id) != new.links().mirror(topic.id)
                 || old.restore_of(topic.id) != new.restore_of(topic.id)
+                || old.trash.former_retention(topic.id) != new.trash.former_retention(topic.id)
             {
                 delta
                     .configs
                     .insert(ConfigResource::topic(topic.name.clone()));
             }
+            delta.names |= before.is_some_and(|it| it.name != topic.name);
             if !changed.is_empty() || before.is_none() {
                 delta.topics.insert(
                     topic.id,

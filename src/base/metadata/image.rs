@@ -21,9 +21,14 @@ use super::restores::TopicRestore;
 use super::schema_ids::SchemaIds;
 use super::sorted_map::SortedMap;
 use super::topics::{TopicImage, TopicsImage};
+use super::trash::{ALL_TOPICS, Renaming, TrashImage};
 use super::uploads::{BucketImage, Claim};
+use crate::config::TopicConfig;
 use crate::config::def::balance::CORDONED_LOG_DIRS;
 use crate::config::mirror::{Mirror, MirrorState};
+use crate::config::retention::{
+    CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, Retention, TrashState,
+};
 use crate::ids::{BrokerId, Offset, ProducerId, TimestampMs, TopicId};
 
 /// Facts that were decided at the first start of the cluster.
@@ -55,6 +60,7 @@ pub struct MetadataImage {
     pub(super) links: LinksImage,
     pub(super) restores: SortedMap<TopicId, Arc<TopicRestore>>,
     pub(super) bucket: BucketImage,
+    pub(super) trash: TrashImage,
     pub(super) shared_producer_ids: ProducerId,
     pub(super) next_producer_id: ProducerId,
     pub(super) next_broker_epoch: i64,
@@ -80,6 +86,7 @@ impl Default for MetadataImage {
             links: LinksImage::default(),
             restores: SortedMap::default(),
             bucket: BucketImage::default(),
+            trash: TrashImage::default(),
             shared_producer_ids: 0,
             next_producer_id: 0,
             next_broker_epoch: 1,
@@ -155,8 +162,72 @@ impl MetadataImage {
         self.topics.by_name(name)
     }
 
+    /// Also finds a topic in the trash.
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.by_id(id)
+    }
+
+    /// For an id that a client has sent or will see.
+    pub fn live_topic(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
+        self.topic_by_id(id).filter(|topic| !topic.is_in_trash())
+    }
+
+    pub fn trash(&self) -> &TrashImage {
+        &self.trash
+    }
+
+    /// The topics in the trash, in the order of their ids.
+    pub fn trashed_topics(&self) -> impl Iterator<Item = (&Arc<TopicImage>, &Arc<Renaming>)> {
+        let all = self.trash.renamings();
+        let all = all.filter_map(|(id, renaming)| Some((self.topic_by_id(id)?, renaming)));
+        all.filter(|(topic, _)| topic.is_in_trash())
+    }
+
+    /// The name that users know: for a topic in the trash, that at its deletion.
+    pub fn shown_name<'a>(&'a self, topic: &'a TopicImage) -> &'a Arc<str> {
+        let renaming = self
+            .trash
+            .renaming(topic.id)
+            .filter(|_| topic.is_in_trash());
+        renaming.map_or(&topic.name, |it| it.name())
+    }
+
+    /// The retention of a topic before the changes that can still be undone; `None` without such a change.
+    pub fn former_retention(&self, topic: &TopicImage, present: Retention) -> Option<Retention> {
+        let own = self.trash.former_retention(topic.id);
+        let inherited = self.trash.former_retention(ALL_TOPICS).map(|former| {
+            let configs = self.configs.get(ResourceType::Topic, &topic.name);
+            let source = |key: &str| match configs.contains_key(key) {
+                true => present,
+                false => former.retention,
+            };
+            let (time, policy) = (source(RETENTION_MS), source(CLEANUP_POLICY));
+            Retention {
+                ms: time.ms,
+                keeps_unread: time.keeps_unread,
+                bytes: source(RETENTION_BYTES).bytes,
+                ..policy
+            }
+        });
+        let all = own.map(|it| it.retention).into_iter().chain(inherited);
+        all.filter(|former| present.removes_more_than(*former))
+            .reduce(Retention::or)
+    }
+
+    /// Whether a restore is appending the records of the topic that this one has replaced.
+    pub fn is_appended_to(&self, topic: TopicId) -> bool {
+        self.restore_of(topic)
+            .is_some_and(|it| it.appended().is_some() && !it.is_complete())
+    }
+
+    pub fn trash_state(&self, topic: &TopicImage, config: &TopicConfig) -> TrashState {
+        let present = Retention::of(config);
+        let former = self.former_retention(topic, present);
+        TrashState {
+            is_deleted: topic.is_in_trash(),
+            keeps_expired: former.is_some_and(|it| present.expires_more_than(it)),
+            delays_compaction: former.is_some_and(|it| present.compacts_unlike(it)),
+        }
     }
 
     pub fn configs(&self) -> &ConfigsImage {
@@ -233,7 +304,7 @@ impl MetadataImage {
             .links
             .mirrors()
             .filter(move |(_, it)| *it.link == *link);
-        own.filter_map(|(id, mirror)| Some((self.topic_by_id(id)?, mirror)))
+        own.filter_map(|(id, mirror)| Some((self.live_topic(id)?, mirror)))
     }
 
     /// `None` unless a link still copies this topic.
@@ -253,6 +324,13 @@ impl MetadataImage {
 
     pub fn running_restores(&self) -> impl Iterator<Item = (TopicId, &Arc<TopicRestore>)> {
         self.restores().filter(|(_, it)| !it.is_complete())
+    }
+
+    /// Whether a restore that has not ended reads this topic.
+    pub fn is_source_of_restore(&self, topic: TopicId) -> bool {
+        let mut running = self.running_restores();
+        running
+            .any(|(id, it)| id != topic && (it.source_id == topic || it.appended() == Some(topic)))
     }
 
     pub fn is_being_restored(&self, topic: TopicId) -> bool {

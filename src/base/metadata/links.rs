@@ -155,6 +155,17 @@ impl LinksImage {
         self.mirrors.insert(topic, mirror.clone());
     }
 
+    /// No link copies a deleted topic, also after its restore.
+    pub(super) fn end_mirror(&mut self, topic: TopicId) {
+        if let Some(mirror) = self.mirrors.get_mut(&topic) {
+            *mirror = Arc::new(MirrorTopic {
+                state: MirrorState::Promoted,
+                replaced: mirror.replaced.clone(),
+                ..MirrorTopic::default()
+            });
+        }
+    }
+
     pub(super) fn forget_topic(&mut self, topic: TopicId) {
         self.mirrors.remove(&topic);
     }

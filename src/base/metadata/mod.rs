@@ -33,6 +33,7 @@ mod strategies;
 #[cfg(debug_assertions)]
 pub mod testing;
 mod topics;
+pub mod trash;
 pub mod uploads;
 pub mod uuid64;
 mod wire;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 use uuid::Uuid;
 
+use super::trash::Trim;
 use super::uploads::Uploads;
 use crate::ids::{BrokerId, LeaderEpoch, NO_LEADER, Offset, TopicId};
 
@@ -53,6 +54,8 @@ struct Rare {
     removing: Replicas,
     successors: Replicas,
     uploads: Option<Arc<Uploads>>,
+    trims: Vec<Trim>,
+    renamed_in: LeaderEpoch,
 }
 
 /// Kafka's definition, for commands, metrics and the console. `replication_factor` leaves out the
@@ -156,13 +159,14 @@ impl PartitionRegistration {
         adding: Replicas,
         removing: Replicas,
     ) {
+        let rare = self.rare.take().map(|rare| *rare).unwrap_or_default();
         self.keep(Rare {
             elr,
             last_known_elr,
             adding,
             removing,
             successors: Replicas::new(),
-            uploads: self.uploads().cloned(),
+            ..rare
         });
     }
 
@@ -174,6 +178,43 @@ impl PartitionRegistration {
     pub fn set_uploads(&mut self, uploads: Option<Arc<Uploads>>) {
         let rare = self.rare.take().map(|rare| *rare).unwrap_or_default();
         self.keep(Rare { uploads, ..rare });
+    }
+
+    /// The deletions of records that can still be undone, the oldest first. Their offsets rise, and are above
+    /// [`Self::deleted_before`].
+    pub fn trims(&self) -> &[Trim] {
+        self.rare.as_ref().map_or(&[], |r| &r.trims)
+    }
+
+    /// Clients see no record before this offset.
+    pub fn hidden_before(&self) -> Offset {
+        self.trims()
+            .last()
+            .map_or(self.deleted_before, |it| it.before)
+    }
+
+    /// The leader epoch that began when the topic last went to the trash or came back; 0 if it never did.
+    pub fn renamed_in(&self) -> LeaderEpoch {
+        self.rare.as_ref().map_or(0, |r| r.renamed_in)
+    }
+
+    pub(super) fn set_trash(&mut self, trims: Vec<Trim>, renamed_in: LeaderEpoch) {
+        let rare = self.rare.take().map(|rare| *rare).unwrap_or_default();
+        self.keep(Rare {
+            trims,
+            renamed_in,
+            ..rare
+        });
+    }
+
+    /// The state after the topic has got another name. The new epoch fences the requests for the former one.
+    pub(super) fn renamed(&self) -> Self {
+        let mut renamed = self.merge(&PartitionChange {
+            leader: Some(self.leader),
+            ..PartitionChange::default()
+        });
+        renamed.set_trash(self.trims().to_vec(), renamed.leader_epoch);
+        renamed
     }
 
     fn keep(&mut self, rare: Rare) {
@@ -205,6 +246,9 @@ impl PartitionRegistration {
         } else {
             &[]
         };
+        let trims = change.trims.as_deref().unwrap_or(self.trims()).iter();
+        let trims = trims.filter(|it| it.before > merged.deleted_before);
+        let trims = trims.copied().collect();
         merged.keep(Rare {
             elr: pick(&change.elr, self.elr()),
             last_known_elr: pick(&change.last_known_elr, self.last_known_elr()),
@@ -212,6 +256,8 @@ impl PartitionRegistration {
             removing: pick(&change.removing, self.removing()),
             successors: pick(&change.successors, successors),
             uploads: change.uploads.as_ref().or(self.uploads()).cloned(),
+            trims,
+            renamed_in: self.renamed_in(),
         });
         merged
     }
@@ -253,6 +299,7 @@ pub struct PartitionChange {
     pub recovering: Option<bool>,
     pub deleted_before: Option<Offset>,
     pub uploads: Option<Arc<Uploads>>,
+    pub trims: Option<Vec<Trim>>,
 }
 
 impl PartitionChange {
@@ -272,6 +319,7 @@ impl PartitionChange {
             recovering,
             deleted_before,
             uploads,
+            trims,
         } = self;
         isr.is_none()
             && leader.is_none()
@@ -285,6 +333,7 @@ impl PartitionChange {
             && recovering.is_none()
             && deleted_before.is_none()
             && uploads.is_none()
+            && trims.is_none()
     }
 }
 

@@ -19,6 +19,7 @@ use super::deleted_topics::DeletedTopic;
 use super::links::{Link, MirrorTopic};
 use super::partition::{PartitionChange, PartitionRegistration};
 use super::restores::TopicRestore;
+use super::trash::TrashRecord;
 use super::uploads::Claim;
 use crate::ids::{BrokerId, ProducerId, TimestampMs, TopicId};
 
@@ -107,7 +108,7 @@ pub enum MetadataRecord {
         topic_id: TopicId,
         deleted_ms: Option<TimestampMs>,
     },
-    /// A deleted topic can be restored; `None` after a purge.
+    /// Release 0.6 has uploaded a deleted topic to its end; `None` after a purge.
     DeletedTopic {
         topic_id: TopicId,
         topic: Option<Arc<DeletedTopic>>,
@@ -142,6 +143,7 @@ pub enum MetadataRecord {
         id: Arc<str>,
     },
     Balance(BalanceRecord),
+    Trash(TrashRecord),
     /// `None` removes the entry.
     NodeDefaults {
         directory: Uuid,

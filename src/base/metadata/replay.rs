@@ -13,7 +13,9 @@ use super::configs::{ConfigResource, ResourceType};
 use super::delta::MetadataDelta;
 use super::image::{ClusterInfo, MetadataImage};
 use super::record::MetadataRecord;
+use super::trash::{ALL_TOPICS, TrashRecord};
 use crate::ids::{BrokerId, Offset, TopicId};
+use crate::topic_name::is_trash_name;
 
 /// A record that cannot be applied to the image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -119,6 +121,7 @@ impl MetadataImage {
                 delta
                     .configs
                     .insert(ConfigResource::topic(topic.name.clone()));
+                delta.names |= restore.is_complete() || !self.is_being_restored(*topic_id);
                 self.restores.insert(*topic_id, restore.clone());
             }
             MetadataRecord::BucketClaim(claim) => {
@@ -187,6 +190,7 @@ impl MetadataImage {
                     return Err(ReplayError::TopicExists(name.clone()));
                 }
                 self.topics.add_topic(*topic_id, name);
+                self.trash.note_reuse(name, *topic_id);
                 delta.topics.entry(*topic_id).or_default();
             }
             MetadataRecord::RemoveTopic { topic_id } => {
@@ -194,6 +198,7 @@ impl MetadataImage {
                 self.balance.forget_topic(*topic_id);
                 self.links.forget_topic(*topic_id);
                 self.restores.remove(topic_id);
+                self.trash.forget_topic(*topic_id);
                 let topic = self
                     .topics
                     .remove_topic(*topic_id)
@@ -234,6 +239,9 @@ impl MetadataImage {
                         partition,
                     });
                 }
+                if !registration.trims().is_empty() {
+                    self.trash.set_trimmed((topic_id, partition), true);
+                }
                 delta
                     .topics
                     .entry(topic_id)
@@ -259,6 +267,10 @@ impl MetadataImage {
                         partition,
                         broken,
                     });
+                }
+                if change.trims.is_some() || change.deleted_before.is_some() {
+                    self.trash
+                        .set_trimmed((topic_id, partition), !merged.trims().is_empty());
                 }
                 self.topics.replace_partition(topic_id, partition, merged);
                 delta
@@ -296,6 +308,7 @@ impl MetadataImage {
                 }
                 self.balance.replay(record);
             }
+            MetadataRecord::Trash(record) => self.replay_trash(record, delta)?,
             MetadataRecord::ProducerIds { next, .. } => {
                 if *next <= self.next_producer_id {
                     return Err(ReplayError::ProducerIdsGoBack {
@@ -336,6 +349,67 @@ impl MetadataImage {
                 delta.access = true;
             }
         }
+        Ok(())
+    }
+
+    fn replay_trash(
+        &mut self,
+        record: &TrashRecord,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ReplayError> {
+        let name_of = |id: TopicId| {
+            let topic = self.topics.by_id(id).ok_or(ReplayError::UnknownTopic(id))?;
+            Ok(topic.name.clone())
+        };
+        match record {
+            TrashRecord::Rename { topic_id, name } => self.rename_topic(*topic_id, name, delta)?,
+            TrashRecord::Renaming { topic_id, renaming } => {
+                name_of(*topic_id)?;
+                self.trash.set_renaming(*topic_id, renaming.clone());
+            }
+            TrashRecord::FormerRetention { topic_id, former } => {
+                if *topic_id == ALL_TOPICS {
+                    delta.former_defaults = true;
+                } else {
+                    delta
+                        .configs
+                        .insert(ConfigResource::topic(name_of(*topic_id)?));
+                }
+                self.trash.set_former_retention(*topic_id, *former);
+            }
+            TrashRecord::DefaultRetention(retention) => {
+                self.trash.set_default_retention(*retention)
+            }
+        }
+        Ok(())
+    }
+
+    fn rename_topic(
+        &mut self,
+        id: TopicId,
+        name: &Arc<str>,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ReplayError> {
+        if self.topics.id_of(name).is_some() {
+            return Err(ReplayError::TopicExists(name.clone()));
+        }
+        let former = self.topics.rename_topic(id, name);
+        let former = former.ok_or(ReplayError::UnknownTopic(id))?;
+        self.configs.rename_topic(&former, name);
+        if is_trash_name(name) {
+            self.links.end_mirror(id);
+            if self.is_being_restored(id) {
+                self.restores.remove(&id);
+            }
+        } else {
+            self.trash.note_reuse(name, id);
+        }
+        let partitions = self.topics.by_id(id).map_or(0, |it| it.partitions.len());
+        delta.topics.entry(id).or_default().partitions = (0..partitions as i32).collect();
+        delta
+            .configs
+            .extend([former, name.clone()].map(ConfigResource::topic));
+        delta.names = true;
         Ok(())
     }
 

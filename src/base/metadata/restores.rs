@@ -1,4 +1,4 @@
-//! Topics that come from the backup into the running cluster (decision 0064).
+//! Topics that are closed to clients while their records come from the backup or the trash (decisions 0064 and 0082).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,6 +8,25 @@ use crate::ids::{Offset, TimestampMs, TopicId};
 
 /// The tag of an empty field.
 const ACCEPTS_MISSING: u64 = 0;
+const FROM_TRASH: u64 = 1;
+/// The tag of an empty field.
+const IS_COPY: u64 = 2;
+
+/// Where the records of a restore come from.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum RestoreOrigin {
+    #[default]
+    Bucket,
+    /// The topic itself has left the trash, with its records up to the ends.
+    Trash {
+        /// The topic that it has replaced. Its offset 0 follows the end of the same partition.
+        appended: Option<TopicId>,
+        /// By partition: a group at this offset or a later one has no record left before the end.
+        read_to: Vec<Offset>,
+    },
+    /// The source is a topic of this cluster, with the records that it has in the trash.
+    Copy,
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicRestore {
@@ -17,7 +36,7 @@ pub struct TopicRestore {
     pub at_ms: TimestampMs,
     /// The number of the last snapshot that counts. With it and the time, every node finds the same state.
     pub last_snapshot: i64,
-    /// The end offsets in the backup, by partition.
+    /// The end offsets of the source, by partition.
     pub ends: Vec<Offset>,
     /// The partitions whose leaders have not reported a complete copy.
     pub pending: BTreeSet<i32>,
@@ -27,6 +46,7 @@ pub struct TopicRestore {
     pub has_members: bool,
     /// Missing objects become gaps.
     pub accepts_missing: bool,
+    pub origin: RestoreOrigin,
 }
 
 impl TopicRestore {
@@ -35,12 +55,20 @@ impl TopicRestore {
         self.has_offsets && self.pending.is_empty()
     }
 
+    /// See [`RestoreOrigin::Trash`].
+    pub fn appended(&self) -> Option<TopicId> {
+        match self.origin {
+            RestoreOrigin::Trash { appended, .. } => appended,
+            _ => None,
+        }
+    }
+
     /// The same restore before its first step.
     #[must_use]
     pub fn at_beginning(&self) -> Self {
         Self {
             pending: (0..self.ends.len() as i32).collect(),
-            has_offsets: false,
+            has_offsets: self.origin != RestoreOrigin::Bucket,
             ..self.clone()
         }
     }
@@ -55,7 +83,18 @@ impl TopicRestore {
         w.list(&pending, |w, partition| w.i64(i64::from(*partition)));
         w.bool(self.has_offsets);
         w.bool(self.has_members);
-        w.tagged(&[(ACCEPTS_MISSING, self.accepts_missing, &|_| {})]);
+        let read_to = match &self.origin {
+            RestoreOrigin::Trash { read_to, .. } => Some(&read_to[..]),
+            _ => None,
+        };
+        w.tagged(&[
+            (ACCEPTS_MISSING, self.accepts_missing, &|_| {}),
+            (FROM_TRASH, read_to.is_some(), &|w| {
+                w.option(self.appended(), Writer::uuid);
+                w.list(read_to.unwrap_or_default(), |w, offset| w.i64(*offset));
+            }),
+            (IS_COPY, self.origin == RestoreOrigin::Copy, &|_| {}),
+        ]);
     }
 
     pub(super) fn read(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -69,9 +108,20 @@ impl TopicRestore {
             has_offsets: r.bool()?,
             has_members: r.bool()?,
             accepts_missing: false,
+            origin: RestoreOrigin::Bucket,
         };
-        r.tagged(|tag, _| {
-            restore.accepts_missing |= tag == ACCEPTS_MISSING;
+        r.tagged(|tag, r| {
+            match tag {
+                ACCEPTS_MISSING => restore.accepts_missing = true,
+                FROM_TRASH => {
+                    restore.origin = RestoreOrigin::Trash {
+                        appended: r.option(Reader::uuid)?,
+                        read_to: r.list(1, Reader::i64)?,
+                    };
+                }
+                IS_COPY => restore.origin = RestoreOrigin::Copy,
+                _ => {}
+            }
             Ok(())
         })?;
         Ok(restore)

@@ -73,7 +73,7 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         .brokers
         .values()
         .map(|b| MetadataRecord::RegisterBroker(Box::new((**b).clone())));
-    let topics = image.topics.iter().flat_map(|topic| {
+    let topics = image.topics.iter_with_trash().flat_map(|topic| {
         let topic_id = topic.id;
         let partitions =
             topic
@@ -189,6 +189,7 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
         .chain(quotas)
         .chain(tokens)
         .chain(image.balance.records().map(MetadataRecord::Balance))
+        .chain(image.trash.records().map(MetadataRecord::Trash))
         .chain(defaults)
 }
 

@@ -11,10 +11,12 @@ use super::balance::{BalanceRecord, BalanceState, MoveCause, PlannedMove};
 use super::deleted_topics::{DeletedPartition, DeletedTopic};
 use super::links::{Link, Login, MirrorState, MirrorTopic, Patterns};
 use super::replica_goal::ReplicaGoal;
-use super::restores::TopicRestore;
+use super::restores::{RestoreOrigin, TopicRestore};
 use super::testing::*;
+use super::trash::{FormerName, FormerRetention, Renaming, TrashRecord, Trim};
 use super::uploads::{Claim, Hold, ManifestSummary, OldestEntry, UploadName, Uploads};
 use super::*;
+use crate::config::retention::Retention;
 
 fn any_text() -> impl Strategy<Value = Arc<str>> {
     "[a-z._]{0,6}".prop_map(Arc::from)
@@ -108,6 +110,12 @@ fn any_change() -> impl Strategy<Value = PartitionChange> {
                 successors: lists.pop().flatten(),
                 recovering,
                 deleted_before: leader.map(i64::from),
+                trims: leader.map(|it| {
+                    vec![Trim {
+                        before: it.into(),
+                        time: 7,
+                    }]
+                }),
                 uploads: leader.map(uploads_of),
             },
         )
@@ -354,6 +362,7 @@ pub fn any_record() -> impl Strategy<Value = MetadataRecord> {
         (any_text(), any::<i16>())
             .prop_map(|(name, level)| MetadataRecord::FeatureLevel { name, level }),
         any_broker().prop_map(|b| MetadataRecord::RegisterBroker(Box::new(b))),
+        any_trash_record().prop_map(MetadataRecord::Trash),
         (
             any::<(i32, i64, Option<bool>, Option<bool>)>(),
             proptest::option::of(proptest::collection::vec(any_uuid(), 0..3))
@@ -571,11 +580,51 @@ fn any_deleted_topic() -> impl Strategy<Value = Arc<DeletedTopic>> {
                 name,
                 deleted_ms,
                 replicas,
-                replica_goal: ReplicaGoal::from_code(replicas % 4),
                 partitions,
             })
         },
     )
+}
+
+fn any_trash_record() -> impl Strategy<Value = TrashRecord> {
+    let fields = (
+        0..4,
+        any_uuid(),
+        any_text(),
+        any::<[i64; 3]>(),
+        any::<[bool; 4]>(),
+    );
+    fields.prop_map(|(kind, topic_id, name, [ms, bytes, until_ms], flags)| {
+        let retention = Retention {
+            ms,
+            bytes,
+            deletes: flags[0],
+            compacts: flags[1],
+            keeps_unread: flags[2],
+        };
+        match kind {
+            0 => TrashRecord::Rename { topic_id, name },
+            1 => TrashRecord::Renaming {
+                topic_id,
+                renaming: flags[3].then(|| {
+                    Arc::new(Renaming {
+                        former_names: vec![FormerName { name, until_ms }],
+                        since_ms: ms,
+                        is_replaced: flags[0],
+                        was_name_reused: flags[1],
+                    })
+                }),
+            },
+            2 => TrashRecord::FormerRetention {
+                topic_id,
+                former: flags[3].then_some(FormerRetention {
+                    retention,
+                    until_ms,
+                }),
+            },
+            _ => TrashRecord::DefaultRetention(retention),
+        }
+    })
 }
 
 fn any_restore() -> impl Strategy<Value = Arc<TopicRestore>> {
@@ -599,6 +648,14 @@ fn any_restore() -> impl Strategy<Value = Arc<TopicRestore>> {
                 pending,
                 has_offsets,
                 has_members: at_ms % 2 == 0,
+                origin: match at_ms % 3 {
+                    0 => RestoreOrigin::Bucket,
+                    1 => RestoreOrigin::Copy,
+                    _ => RestoreOrigin::Trash {
+                        appended: has_offsets.then_some(source_id),
+                        read_to: vec![at_ms],
+                    },
+                },
                 accepts_missing: at_ms % 3 == 0,
             })
         })

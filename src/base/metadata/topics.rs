@@ -5,12 +5,14 @@
 //! - each name has one id, and each id one name
 //! - the partitions of a topic are numbered 0..n without gaps
 //! - at most one of the names that differ only in `.` and `_` exists
+//! - a topic in the trash is found by its id, but not by a name that a client can send
 
 use std::sync::Arc;
 
 use super::partition::PartitionRegistration;
 use super::sorted_map::SortedMap;
 use crate::ids::TopicId;
+use crate::topic_name::{id_in_trash_name, is_trash_name};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicImage {
@@ -21,6 +23,10 @@ pub struct TopicImage {
 }
 
 impl TopicImage {
+    pub fn is_in_trash(&self) -> bool {
+        is_trash_name(&self.name)
+    }
+
     pub fn partition(&self, partition: i32) -> Option<&Arc<PartitionRegistration>> {
         self.partitions.get(usize::try_from(partition).ok()?)
     }
@@ -50,15 +56,16 @@ pub struct TopicsImage {
 }
 
 impl TopicsImage {
+    /// Without the trash.
     pub fn len(&self) -> usize {
-        self.by_id.len()
+        self.by_name.len()
     }
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Number of partitions of all topics.
+    /// Number of partitions of all topics, including those in the trash.
     pub fn partition_count(&self) -> usize {
         self.partitions
     }
@@ -71,18 +78,33 @@ impl TopicsImage {
         self.by_id.get(self.by_name.get(name)?)
     }
 
+    /// Like [`Self::by_name`], for a name that a node has chosen. It may be a trash name.
+    pub fn by_any_name(&self, name: &str) -> Option<&Arc<TopicImage>> {
+        match id_in_trash_name(name) {
+            Some(id) => self.by_id(id).filter(|topic| *topic.name == *name),
+            None => self.by_name(name),
+        }
+    }
+
     pub fn id_of(&self, name: &str) -> Option<TopicId> {
         self.by_name.get(name).copied()
     }
 
-    /// All topics in name order.
+    /// The topics that clients see, in name order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.by_name
             .values()
             .map(|id| self.by_id.get(id).expect("each name has an id"))
     }
 
-    /// All topics in id order. Faster than in name order.
+    /// The topics that clients see in name order, and then those in the trash.
+    pub fn iter_with_trash(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        let has_trash = self.by_id.len() > self.by_name.len();
+        let all = has_trash.then(|| self.iter_by_id()).into_iter().flatten();
+        self.iter().chain(all.filter(|topic| topic.is_in_trash()))
+    }
+
+    /// All topics in id order, including those in the trash. Faster than in name order.
     pub fn iter_by_id(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         self.by_id.values()
     }
@@ -112,22 +134,42 @@ impl TopicsImage {
                 partitions: Vec::with_capacity(1),
             }),
         );
+        self.add_name(name, id);
+    }
+
+    fn add_name(&mut self, name: &Arc<str>, id: TopicId) {
+        if is_trash_name(name) {
+            return;
+        }
         self.by_name.insert(name.clone(), id);
         if has_collision_chars(name) {
             self.unified.insert(unify(name), name.clone());
         }
-        debug_assert_eq!(self.by_id.len(), self.by_name.len());
+    }
+
+    fn remove_name(&mut self, name: &str) {
+        if self.by_name.remove(name).is_some() && has_collision_chars(name) {
+            self.unified.remove(&*unify(name));
+        }
     }
 
     pub(super) fn remove_topic(&mut self, id: TopicId) -> Option<Arc<TopicImage>> {
         let topic = self.by_id.remove(&id)?;
-        self.by_name.remove(&topic.name);
-        if has_collision_chars(&topic.name) {
-            self.unified.remove(&*unify(&topic.name));
-        }
+        self.remove_name(&topic.name);
         self.partitions -= topic.partitions.len();
-        debug_assert_eq!(self.by_id.len(), self.by_name.len());
         Some(topic)
+    }
+
+    /// Returns the former name; `None` if the topic is unknown.
+    pub(super) fn rename_topic(&mut self, id: TopicId, name: &Arc<str>) -> Option<Arc<str>> {
+        let topic = Arc::make_mut(self.by_id.get_mut(&id)?);
+        for partition in &mut topic.partitions {
+            *partition = Arc::new(partition.renamed());
+        }
+        let former = std::mem::replace(&mut topic.name, name.clone());
+        self.remove_name(&former);
+        self.add_name(name, id);
+        Some(former)
     }
 
     /// Adds the next partition of a topic. Returns false if the topic is unknown or the number is

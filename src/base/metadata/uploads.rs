@@ -235,7 +235,7 @@ impl BucketImage {
         self.deleted.get(&topic).copied()
     }
 
-    /// The deleted topics that the metadata describes. Earlier releases have left that to the snapshots.
+    /// The topics that release 0.6 has deleted. The snapshots in the bucket describe all others.
     pub fn restorable_topics(&self) -> impl Iterator<Item = (TopicId, &Arc<DeletedTopic>)> {
         self.restorable.iter().map(|(id, topic)| (*id, topic))
     }
@@ -246,11 +246,6 @@ impl BucketImage {
 
     pub fn has_same_restorable_topics(&self, other: &Self) -> bool {
         self.restorable == other.restorable
-    }
-
-    /// Whether the next deletion is noted, even if the topic has no uploads yet.
-    pub fn has_room_for_deletion(&self) -> bool {
-        self.deleted.len() < MAX_DELETED
     }
 
     pub(super) fn set_restorable(&mut self, id: TopicId, topic: Option<&Arc<DeletedTopic>>) {
@@ -276,7 +271,7 @@ impl BucketImage {
 
     /// Without committed uploads, the first one may be under way.
     pub(super) fn note_deletion(&mut self, topic: TopicId, has_uploads: bool) {
-        if self.claim.is_some() && (has_uploads || self.has_room_for_deletion()) {
+        if self.claim.is_some() && (has_uploads || self.deleted.len() < MAX_DELETED) {
             self.deleted.insert(topic, 0);
         }
     }

@@ -24,6 +24,7 @@ use klamm_protocol::restores::{DescribeRestoreResponse, RestoreTopicResponse};
 use klamm_protocol::session::DescribeSessionResponse;
 use klamm_protocol::share_state::StateResponse;
 use klamm_protocol::streams::StreamsGroupHeartbeatResponse;
+use klamm_protocol::trash::{DescribeTrashResponse, EraseResponse, ReadTrashResponse};
 use klamm_protocol::voters::AlterVoterResponse;
 
 /// A response that may have an error code.
@@ -156,6 +157,9 @@ first_errors! {
     DescribeSessionResponse:;
     DescribeConnectionsResponse: own;
     CloseConnectionsResponse: own;
+    DescribeTrashResponse: own;
+    EraseResponse: own;
+    ReadTrashResponse:;
     PeerHelloResponse: own;
     PeerProofResponse: own;
     JoinClusterResponse: own;

@@ -41,6 +41,7 @@ pub(super) mod requests {
         ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
     };
     pub use klamm_protocol::streams::StreamsGroupHeartbeatRequest;
+    pub use klamm_protocol::trash::{DescribeTrashRequest, EraseRequest, ReadTrashRequest};
     pub use klamm_protocol::voters::AlterVoterRequest;
 }
 
@@ -212,6 +213,9 @@ macro_rules! each_api {
         DescribeSession(DescribeSessionRequest) 0..=0 Reading => access::describe_session [access: Commands];
         DescribeConnections(DescribeConnectionsRequest) 0..=0 Reading => cluster::describe_connections [access: Commands] [needs Describe];
         CloseConnections(CloseConnectionsRequest) 0..=0 Change => access::close_connections [access: Commands] [needs Alter];
+        DescribeTrash(DescribeTrashRequest) 0..=0 Reading => cluster::trash::describe [access: Commands];
+        ReadTrash(ReadTrashRequest) 0..=0 Internal => cluster::trash::read [access: Nodes];
+        Erase(EraseRequest) 0..=0 Change => cluster::trash::erase [access: Commands];
     } };
 }
 pub(super) use each_api;

@@ -12,6 +12,7 @@ use tracing::warn;
 
 use klamm_base::config::agreed::Difference;
 use klamm_base::config::broker::BrokerConfig;
+use klamm_base::config::retention::TrashState;
 use klamm_base::config::settings::{Overrides, Settings};
 use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::config::{ConsumerGroupConfig, ShareGroupConfig, StreamsGroupConfig};
@@ -148,6 +149,13 @@ impl Effective {
         let own = overrides(image.configs_of(&ConfigResource::topic(name)));
         let mut config = TopicConfig::resolve(&self.settings.load(), &own);
         config.mirror = image.mirror_role(name);
+        if let Some(topic) = image
+            .topics()
+            .by_any_name(name)
+            .filter(|_| !image.trash().is_empty())
+        {
+            config.trash = image.trash_state(topic, &config);
+        }
         // The metadata would call the restore complete, although a power failure has undone a step.
         if config.is_being_restored() {
             config.flush = Flush::OnAck;
@@ -159,6 +167,9 @@ impl Effective {
             && !is_refused
         {
             config.flush = Flush::OnAck;
+        }
+        if coordinator_topics::content(name).is_some() {
+            config.trash = TrashState::default();
         }
         if coordinator_topics::protect(name, &mut config)
             && self.protected.lock().insert(name.to_owned())

@@ -21,7 +21,6 @@ use uuid::Uuid;
 use super::current_config::overrides;
 use super::topics::{INTERNAL, is_internal_topic};
 use crate::Broker;
-use crate::closing::Closing;
 use crate::transactions::markers;
 use klamm_base::audit::topic::is_taken;
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
@@ -70,6 +69,7 @@ pub fn run(
                 .replicas
                 .delete_replaced(&replaced_topics(&change.new), now);
             broker.replicas.delete_found_topics(was_deleted, now);
+            broker.replicas.rename_found(&change.new, now);
             let old = Arc::<MetadataImage>::default();
             let delta = Arc::new(MetadataDelta::between(&old, &change.new));
             publish(
@@ -100,6 +100,7 @@ pub fn retry(broker: &Arc<Broker>) {
 pub fn apply_again(broker: &Arc<Broker>, topics: &[TopicId]) {
     let _alone = broker.publishing.lock();
     let image = broker.metadata.image();
+    broker.replicas.rename_found(&image, broker.clock.wall_ms());
     for id in topics {
         // Excludes partitions that may have had a log before the start; they are hosted without
         // one.
@@ -166,6 +167,7 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     if configured || delta.topics.keys().any(is_replaced) {
         broker.groups.reconfigure(GroupConfig {
             replaced_topics: replaced_topics(new),
+            metadata: broker.groups.config().metadata.clone(),
             ..GroupConfig::of(&broker.config())
         });
     }
@@ -193,11 +195,11 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     }
     let following = &broker.replication.following;
     let has_new_fetchers = following.reconfigure(broker);
-    let reconfigured = reconfigured_topics(broker, change, configured);
+    let reconfigured = reconfigured_topics(broker, change, configured || delta.former_defaults);
     // Deletions first: one controller round may delete a topic and create another with the same
     // name.
-    let closing = Closing::begin(broker, old, new, delta);
     let deleted = delete_topics(broker, change);
+    rename_topics(broker, change);
     let whole = reconfigured.into_iter().map(|id| (id, None));
     let partly = (delta.topics.iter()).map(|(id, topic)| (*id, Some(&topic.partitions)));
     let (mut done, mut stopped) = (HashSet::new(), Vec::new());
@@ -213,6 +215,13 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     }
     if compares {
         broker.complete_agreement(new);
+    }
+    if delta.names || !is_new || !deleted.is_empty() {
+        // After the resignations: a shard that has been replaced must move no offsets.
+        broker.groups.reconfigure(GroupConfig {
+            metadata: new.clone(),
+            ..GroupConfig::clone(&broker.groups.config())
+        });
     }
     // Before a member can commit its old position to the new topic.
     announce_restores(broker, old, new);
@@ -234,8 +243,10 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
     // open transaction, carry the topic id and do not apply to a new topic of that name.
     if !deleted.is_empty() {
         let ids = deleted.iter().map(|topic| topic.id).collect();
-        let starts =
-            (broker.shares.coordinator).notify_all_and_collect(ShareRequest::TopicsDeleted(ids));
+        broker
+            .shares
+            .coordinator
+            .notify_all(&ShareRequest::TopicsDeleted(ids));
         let lost = deleted
             .iter()
             .filter(|it| !has_successor(new, &it.name, it.id));
@@ -246,8 +257,7 @@ pub fn publish(broker: &Arc<Broker>, change: &MetadataChange, is_new: bool) {
                 id: *id,
             })
         });
-        let offsets = broker.groups.on_topics_deleted(lost.collect());
-        closing.add_positions([offsets, starts]);
+        broker.groups.on_topics_deleted(lost.collect());
     }
 }
 
@@ -307,7 +317,7 @@ fn reconfigured_topics(broker: &Broker, change: &MetadataChange, configured: boo
     match configured {
         // Broker keys are the defaults of topic keys.
         true => ids.extend(new.topics().iter_by_id().map(|topic| topic.id)),
-        false => ids.extend(named.filter_map(|name| new.topics().id_of(name))),
+        false => ids.extend(named.filter_map(|name| Some(new.topics().by_any_name(name)?.id))),
     }
     ids
 }
@@ -346,6 +356,24 @@ fn delete_topics(broker: &Broker, change: &MetadataChange) -> Vec<DeletedTopic> 
     deleted.collect()
 }
 
+/// Takes the topics that have gone to the trash, or come back, from their former names.
+fn rename_topics(broker: &Broker, change: &MetadataChange) {
+    let MetadataChange { old, new, delta } = change;
+    if !delta.names {
+        return;
+    }
+    for topic in delta.topics.keys().filter_map(|id| new.topic_by_id(*id)) {
+        if old
+            .topic_by_id(topic.id)
+            .is_some_and(|it| it.name != topic.name)
+        {
+            broker.replication.following.forget(topic.id);
+            broker.replicas.release_renamed(topic);
+        }
+    }
+    broker.replicas.rename_found(new, broker.clock.wall_ms());
+}
+
 /// Applies a topic of the `new` image: its `changed` partitions, or else all of them and its
 /// configuration. Returns the partitions whose logs must be deleted.
 fn follow_topic(
@@ -368,7 +396,7 @@ fn follow_topic(
     };
     count_isr_changes(broker, old, topic, &numbers);
     let is_created = is_new && old.topic_by_id(topic.id).is_none();
-    if !applied.elected.is_empty() && !is_created {
+    if !applied.elected.is_empty() && !is_created && !topic.is_in_trash() {
         broker.holds.invalidate();
     }
     broker

@@ -17,7 +17,7 @@ use super::owner::OwnerRights;
 use super::partition::SharePartition;
 use crate::Broker;
 use klamm_base::ErrorCode;
-use klamm_base::config::TopicConfig;
+use klamm_base::config::topic::{Flush, TopicConfig};
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_base::tasks::{blocking, catching};
 use klamm_base::time::millis;
@@ -180,7 +180,10 @@ async fn prepare_topic(
             ("cleanup.policy", "delete"),
             ("message.timestamp.type", "CreateTime"),
         ];
-        let configs = configs.map(|(key, value)| {
+        // A job ends when its letter is acknowledged, so the letter must be as durable as any queue.
+        let default = broker.effective.topic(&broker.metadata.image(), name).flush;
+        let flush = (default == Flush::Background).then_some(("flush", "auto"));
+        let configs = configs.into_iter().chain(flush).map(|(key, value)| {
             CreatableTopicConfig::default()
                 .with_name(key.into())
                 .with_value(Some(value.into()))
@@ -189,7 +192,7 @@ async fn prepare_topic(
             .with_name(owned(name).into())
             .with_num_partitions(if is_chosen { -1 } else { 1 })
             .with_replication_factor(-1)
-            .with_configs(configs.into());
+            .with_configs(configs.collect());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]);
         if let Ok(response) = broker.controller.create_topics(request).await {
             broker.catch_up().await;

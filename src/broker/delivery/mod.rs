@@ -211,7 +211,7 @@ impl Broker {
         let group = self
             .effective
             .share_group(&self.metadata.image(), &partition.key.group);
-        let topic = self.replicas.topic_by_id(partition.key.topic_id);
+        let topic = self.replicas.live_topic(partition.key.topic_id);
         if topic.is_some_and(|it| rules_of(&group, &it.config()) == partition.rules) {
             return Ok(());
         }
@@ -227,7 +227,7 @@ impl Broker {
     ) -> Result<Arc<SharePartition>, ErrorCode> {
         let topic = self
             .replicas
-            .topic_by_id(key.topic_id)
+            .live_topic(key.topic_id)
             .ok_or(ErrorCode::UnknownTopicId)?;
         let log = topic.partition_or_error(key.partition)?;
         let led_since = log.led_since()?;

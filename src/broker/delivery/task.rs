@@ -171,7 +171,7 @@ async fn default_reset(
     broker: &Arc<Broker>,
     partition: &SharePartition,
 ) -> Result<OffsetReset, ErrorCode> {
-    let offsets = (partition.log).with_log(|log| log.partition_start()..log.high_watermark());
+    let offsets = (partition.log).with_log(|log| log.visible_start()..log.high_watermark());
     let offsets = offsets.ok_or(ErrorCode::NotLeaderOrFollower)?;
     let id = (partition.key.topic_id, partition.key.partition);
     match !offsets.is_empty() && broker.was_read(id, offsets.start).await? {

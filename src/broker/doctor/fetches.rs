@@ -2,8 +2,8 @@
 //!
 //! A connection has its own lock, which others take only when a coordinator asks.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -15,6 +15,7 @@ use klamm_base::ids::{Offset, TopicId};
 use klamm_base::time::Mono;
 use klamm_coordinator::group::record::owned;
 use klamm_protocol::doctor::ReaderFacts;
+use klamm_protocol::links::CLIENT_ID_PREFIX;
 use klamm_replica::fetch_session::FetchPartition;
 use klamm_replica::partition::PartitionRead;
 
@@ -173,6 +174,22 @@ impl Fetchers {
         self.all.lock().retain(|fetches| {
             Arc::strong_count(fetches) > 1 || fetches.partitions.lock().values().any(is_recent)
         });
+    }
+
+    /// The names and addresses of the links of other clusters that have fetched one of these topics.
+    pub fn links_of(&self, topics: &[TopicId]) -> BTreeSet<(String, String)> {
+        let all = self.all.lock().clone();
+        let links = all.iter().filter_map(|fetches| {
+            let link = fetches.client_id.strip_prefix(CLIENT_ID_PREFIX)?;
+            let has_fetched = fetches.is_partial.load(Relaxed)
+                || fetches
+                    .partitions
+                    .lock()
+                    .keys()
+                    .any(|(id, _)| topics.contains(id));
+            has_fetched.then(|| (link.to_owned(), fetches.address.to_string()))
+        });
+        links.collect()
     }
 
     /// Partitions whose readers are unknown are left out.

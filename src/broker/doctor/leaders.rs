@@ -37,7 +37,7 @@ impl Broker {
         let image = self.metadata.image().clone();
         let mut by_node = BTreeMap::<BrokerId, Vec<_>>::new();
         for (id, partitions) in questions.iter_mut() {
-            let topic = image.topic_by_id(*id);
+            let topic = image.live_topic(*id);
             for (number, question) in partitions.iter_mut().filter(|(_, it)| it.log.is_none()) {
                 let registration = topic.and_then(|it| it.partition(*number));
                 let Some(registration) = registration.filter(|it| it.has_leader()) else {

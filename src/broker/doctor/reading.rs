@@ -73,7 +73,7 @@ impl Broker {
         let watched = watched.map(|(topic, it)| (topic, it.partition));
         let mut readers = self.doctor.fetchers.readers(watched, self.clock.mono());
         for topic in request.topics {
-            let hosted = self.replicas.topic_by_id(topic.topic_id);
+            let hosted = self.replicas.live_topic(topic.topic_id);
             for wanted in topic.partitions {
                 let Some(partition) = hosted
                     .as_ref()

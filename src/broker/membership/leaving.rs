@@ -161,7 +161,7 @@ fn report_offline_partitions(broker: &Broker) {
 
 /// Partitions of this broker without a leader.
 fn offline_partitions(image: &MetadataImage, id: BrokerId) -> Vec<String> {
-    let topics = image.topics().iter_by_id();
+    let topics = image.topics().iter();
     let offline = topics.flat_map(|topic| {
         let partitions = topic.iter();
         partitions

@@ -49,7 +49,7 @@ impl Broker {
     /// Whether the cluster has a topic besides the internal ones.
     pub fn has_topics(&self) -> bool {
         let image = self.controller.image();
-        let mut topics = image.topics().iter();
+        let mut topics = image.topics().iter_by_id();
         topics.any(|topic| !is_internal_topic(topic))
     }
 

@@ -7,12 +7,12 @@ use kafka_protocol::messages::alter_partition_request::{PartitionData, TopicData
 use tokio::time::{Instant, timeout_at};
 
 use crate::Broker;
-use klamm_base::ids::{LeaderEpoch, Offset};
-use klamm_protocol::repair::{DELETED_BEFORE, tag_offset};
-use klamm_replica::fetcher::PartitionId;
 
-/// The leader epoch and the new `deleted_before` of each partition.
-pub type Deletions = HashMap<PartitionId, (LeaderEpoch, Offset)>;
+use klamm_protocol::repair::{DELETED_BEFORE, TRIMMED_BEFORE, tag_offset};
+use klamm_replica::fetcher::PartitionId;
+use klamm_replica::partition::NewStart;
+
+pub type Deletions = HashMap<PartitionId, NewStart>;
 
 /// Sends one request. Returns the error codes of the partitions that got an answer in time.
 pub async fn record(
@@ -20,16 +20,19 @@ pub async fn record(
     deletions: Deletions,
     deadline: Instant,
 ) -> HashMap<PartitionId, i16> {
-    let topics = deletions
-        .into_iter()
-        .map(|((topic, number), (leader_epoch, offset))| {
-            let partition = PartitionData::default()
-                .with_partition_index(number)
-                .with_leader_epoch(leader_epoch)
-                .with_unknown_tagged_fields(tag_offset(DELETED_BEFORE, offset));
-            let topic = TopicData::default().with_topic_id(topic);
-            topic.with_partitions(vec![partition])
-        });
+    let topics = deletions.into_iter().map(|((topic, number), start)| {
+        let tag = if start.is_for_trash {
+            TRIMMED_BEFORE
+        } else {
+            DELETED_BEFORE
+        };
+        let partition = PartitionData::default()
+            .with_partition_index(number)
+            .with_leader_epoch(start.leader_epoch)
+            .with_unknown_tagged_fields(tag_offset(tag, start.offset));
+        let topic = TopicData::default().with_topic_id(topic);
+        topic.with_partitions(vec![partition])
+    });
     let request = AlterPartitionRequest::default()
         .with_broker_id(broker.id.into())
         .with_broker_epoch(broker.registered_epoch())

@@ -110,12 +110,13 @@ pub fn is_known(
     name: &TopicPartition,
 ) -> bool {
     let registered = image
-        .topic(&name.topic)
+        .topics()
+        .by_any_name(&name.topic)
         .and_then(|it| it.partition(name.partition));
     registered
         .and_then(|it| it.directory_of(broker_id))
         .is_none_or(|known| {
-            let partition = replicas.partition(&name.topic, name.partition);
+            let partition = replicas.any_partition(name);
             partition.and_then(|it| it.with_log(|log| log.directory().id())) == Some(known)
         })
 }

@@ -17,13 +17,16 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::timeout;
 use tracing::warn;
 
+use super::markers::remote::Leadership;
 use crate::Broker;
 use klamm_base::coordinator_topics::TRANSACTION_STATE;
 use klamm_base::deliberate_bug::{Bug, has_bug};
-use klamm_base::ids::{NO_LEADER, Offset, ProducerId, TimestampMs, TopicPartition};
+use klamm_base::ids::{
+    NO_LEADER, NO_LEADER_EPOCH, Offset, ProducerId, TimestampMs, TopicId, TopicPartition,
+};
 use klamm_base::tasks::{blocking, join_all};
 use klamm_base::time::millis;
-use klamm_base::topic_name::CLUSTER_METADATA_TOPIC;
+use klamm_base::topic_name::{CLUSTER_METADATA_TOPIC, is_trash_name};
 use klamm_coordinator::shard::{EndOfTransaction, Producer, TransactionResult};
 use klamm_protocol::agreement::{CompareTransactionsRequest, OpenTransaction};
 use klamm_storage::Log;
@@ -41,6 +44,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Open {
     partition: TopicPartition,
+    topic_id: TopicId,
     producer: Producer,
     coordinator_epoch: i32,
     first_offset: Offset,
@@ -54,6 +58,7 @@ impl Open {
         let (epoch, first_offset) = (entry.epoch, entry.txn_first_offset?);
         Some(Self {
             partition: log.partition().clone(),
+            topic_id: log.topic_id().unwrap_or_default(),
             producer: Producer { id, epoch },
             coordinator_epoch: entry.coordinator_epoch,
             first_offset,
@@ -128,9 +133,7 @@ impl Broker {
     }
 
     fn open_transaction(&self, partition: &TopicPartition, id: ProducerId) -> Option<Open> {
-        let hosted = self
-            .replicas
-            .partition(&partition.topic, partition.partition)?;
+        let hosted = self.replicas.any_partition(partition)?;
         hosted.with_log(|log| Open::in_log(log, id))?
     }
 
@@ -156,20 +159,35 @@ impl Broker {
         self.learn_latest_metadata().await?;
         let image = self.metadata.image().clone();
         let Some(shards) = image.topic(TRANSACTION_STATE).map(|it| &it.partitions) else {
-            let was_mirror = |it: &&Open| image.mirror_role(&it.partition.topic).is_some();
+            let was_mirror = |it: &&Open| {
+                image.links().mirror(it.topic_id).is_some() || image.is_being_restored(it.topic_id)
+            };
             return Some(open.iter().filter(was_mirror).collect());
         };
         let leaders: BTreeSet<_> = shards.iter().map(|shard| shard.leader).collect();
         if leaders.contains(&NO_LEADER) {
             return None;
         }
-        let question = |open: &Open| OpenTransaction {
-            producer_id: open.producer.id,
-            topic: open.partition.topic.to_string().into(),
-            partition: open.partition.partition,
-        };
+        // A coordinator may know the topic under the name that it had before the trash.
+        let questions = open.iter().enumerate().flat_map(|(index, open)| {
+            let former = image
+                .trash()
+                .renaming(open.topic_id)
+                .into_iter()
+                .flat_map(|it| &it.former_names);
+            let names = former.map(|it| &it.name).chain([&open.partition.topic]);
+            names.map(move |name| {
+                let question = OpenTransaction {
+                    producer_id: open.producer.id,
+                    topic: name.to_string().into(),
+                    partition: open.partition.partition,
+                };
+                (index, question)
+            })
+        });
+        let (indexes, questions): (Vec<usize>, Vec<OpenTransaction>) = questions.unzip();
         let request = CompareTransactionsRequest {
-            open: open.iter().map(question).collect(),
+            open: questions,
             metadata_offset: image.offset(),
             ..Default::default()
         };
@@ -178,7 +196,12 @@ impl Broker {
         let (mut answered, mut known) = (HashSet::new(), HashSet::new());
         for answer in join_all(answers).await.into_iter().flatten() {
             answered.extend(answer.shards);
-            known.extend(answer.known);
+            known.extend(
+                answer
+                    .known
+                    .iter()
+                    .filter_map(|at| indexes.get(*at as usize).copied()),
+            );
         }
         let is_complete = (0..shards.len() as i32).all(|shard| answered.contains(&shard));
         let unknown = (0..).zip(open).filter(|(index, _)| !known.contains(index));
@@ -213,7 +236,16 @@ impl Broker {
             transaction_version: 0,
             result: TransactionResult::Abort,
         };
-        let written = timeout(COMMIT_TIMEOUT, self.write_marker_here(partition, None, end)).await;
+        let in_trash = is_trash_name(&partition.topic).then_some(Leadership {
+            topic_id: open.topic_id,
+            leader_epoch: NO_LEADER_EPOCH,
+            is_former: true,
+        });
+        let written = timeout(
+            COMMIT_TIMEOUT,
+            self.write_marker_here(partition, in_trash, end),
+        )
+        .await;
         if !matches!(written, Ok(Err(_))) {
             warn!(
                 %partition, producer_id = producer.id, first_offset,
@@ -237,6 +269,7 @@ mod tests {
             times.push(now);
             let open = (now >= first).then(|| Open {
                 partition: TopicPartition::new("t", 0),
+                topic_id: TopicId::nil(),
                 producer: Producer { id: 1, epoch: 0 },
                 coordinator_epoch: 0,
                 first_offset: 0,

@@ -160,7 +160,6 @@ pub struct Transactions {
     overdue_markers: markers::overdue::OverdueMarkers,
     /// Raised when a mirror topic was promoted: no coordinator ends its open transactions.
     pub(crate) promoted: Notify,
-    pub(crate) awaited_outcomes: crate::closing::AwaitedOutcomes,
 }
 
 impl Transactions {
@@ -172,7 +171,6 @@ impl Transactions {
             remote_markers: markers::remote::remote_markers(),
             overdue_markers: Default::default(),
             promoted: Notify::new(),
-            awaited_outcomes: Default::default(),
         }
     }
 }

@@ -182,7 +182,7 @@ impl Broker {
 }
 
 fn expired_records(partition: &Partition, now: TimestampMs) -> Option<Hold> {
-    let found = partition.with_log(|log| (log.partition_start(), log.awaiting_clearance(now)))?;
+    let found = partition.with_log(|log| (log.visible_start(), log.awaiting_clearance(now)))?;
     match found {
         (start, Ok(segments)) => (!segments.is_empty()).then(|| Hold::new(now, start, segments)),
         (_, Err(error)) => {

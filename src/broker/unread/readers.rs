@@ -116,7 +116,7 @@ impl Broker {
         let mut positions = topics.flat_map(|it| &it.positions);
         // The next coordinator may have newer groups, and this one may not know a new topic yet.
         let knows_topics =
-            (inquiry.partitions.keys()).all(|id| inquiry.metadata.topic_by_id(*id).is_some());
+            (inquiry.partitions.keys()).all(|id| inquiry.metadata.live_topic(*id).is_some());
         if self.may_be_replaced() || !knows_topics || positions.any(|it| it.offset.is_none()) {
             census.shards.clear();
         }

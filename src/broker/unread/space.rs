@@ -113,7 +113,9 @@ impl Broker {
             let asked = ByTopic::each(&request.topics).map(|(topic, number)| (topic, *number));
             let is_here = |id: &PartitionId| self.hosted(*id).is_some_and(|it| it.is_in(directory));
             let topics = ByTopic::group(asked.filter(is_here));
-            let missing = (!topics.is_empty()).then(|| logs.missing_space(directory, percent));
+            // The trash goes first.
+            let is_short = !topics.is_empty() && !self.can_empty_trash_in(directory);
+            let missing = is_short.then(|| logs.missing_space(directory, percent));
             Some(Shortage {
                 missing_bytes: missing.filter(|bytes| *bytes > 0)? as i64,
                 topics,

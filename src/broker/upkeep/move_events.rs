@@ -12,7 +12,7 @@ use klamm_base::ids::{TimestampMs, TopicPartition};
 
 /// The id and the path of the directory in which a log is now.
 pub fn place_of(broker: &Broker, name: &TopicPartition) -> Option<(Uuid, PathBuf)> {
-    let partition = broker.replicas.partition(&name.topic, name.partition)?;
+    let partition = broker.replicas.any_partition(name)?;
     partition.with_log(|log| (log.directory().id(), log.directory().path().to_owned()))
 }
 

@@ -54,7 +54,7 @@ fn run(broker: &Broker, stop: &Receiver<()>) {
         if let Some((directory, _)) = move_events::place_of(broker, name) {
             worked_on.borrow_mut().push((name.clone(), directory));
         }
-        let partition = broker.replicas.partition(&name.topic, name.partition);
+        let partition = broker.replicas.any_partition(name);
         partition.map(|partition| partition as Arc<dyn LogOwner>)
     };
     let is_confirmed = |name: &TopicPartition| {

@@ -96,7 +96,7 @@ pub(crate) fn delete_old_segments(broker: &Arc<Broker>) {
     // No record is too old at time zero, but the limits on size still apply.
     let now = broker.deletion_time().unwrap_or(0);
     let cleaner_runs = broker.config().cleaner.enable;
-    let is_ours = |log: &Log| !(log.config().cleanup_compact && cleaner_runs);
+    let is_ours = |log: &Log| !(log.config().allows_compaction() && cleaner_runs);
     let delete =
         || broker.each_partition(|partition| cleaner::delete_old_segments(partition, now, is_ours));
     delete();
@@ -105,10 +105,12 @@ pub(crate) fn delete_old_segments(broker: &Arc<Broker>) {
     }
 }
 
-/// Retention of uploaded logs goes through the metadata. Returns whether it had anything to commit.
+/// Retention goes through the metadata if a log is uploaded, or its expired records go to the trash.
+/// Returns whether it had anything to commit.
 fn commit_expiry(broker: &Arc<Broker>, now: TimestampMs) -> bool {
     let mut expired = Deletions::new();
-    if broker.metadata.image().bucket().claim().is_some() {
+    let image = broker.metadata.image().clone();
+    if image.bucket().claim().is_some() || image.trash().former_retentions().next().is_some() {
         broker.each_partition(|partition| {
             let id = (partition.topic_id(), partition.name().partition);
             expired.extend(partition.expired_before(now).map(|it| (id, it)));

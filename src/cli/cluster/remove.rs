@@ -139,7 +139,7 @@ impl Remove {
     ) -> Result<Made> {
         let mut nodes = self.nodes.clone();
         let mut made = Made::new();
-        let mut may_stop = false;
+        let (mut may_stop, mut has_told_of_trash) = (false, false);
         let mut started = client.start_removal(&removal, self.rate).await?;
         loop {
             let (next, under_way) = (removal.next_moves(), &removal.plan.under_way);
@@ -169,6 +169,10 @@ impl Remove {
                 if nodes.is_empty() {
                     return Ok(made);
                 }
+            } else if removal.has_trash && !std::mem::replace(&mut has_told_of_trash, true) {
+                note(
+                    "Waiting for the moves of deleted topics, which 'klamm topic list --deleted' shows.",
+                );
             }
             sleep(INTERVAL).await;
             removal = client.plan_removal_again(&nodes, started).await?;

@@ -289,11 +289,14 @@ pub async fn missing_target(client: &Client, name: &str) -> Result<CliError> {
 }
 
 async fn no_topic(client: &Client, name: &str, to_be_filled: bool) -> Result<CliError> {
-    let all = client.metadata(Topics::All, false).await?;
+    let (all, trash) = tokio::join!(client.metadata(Topics::All, false), client.trash());
+    let is_in_trash = trash.is_ok_and(|it| it.topics.iter().any(|it| it.name == name));
+    let all = all?;
     let nearest = nearest(name, all.topics.keys().map(String::as_str)).map(str::to_owned);
     Ok(CliError::NoTopic {
         name: name.to_owned(),
         nearest,
+        is_in_trash,
         to_be_filled,
     })
 }

@@ -21,10 +21,11 @@ use klamm_base::image;
 use klamm_controller::quorum::recovery::founding::TEMPORARY as MARKER;
 
 /// Nothing waits for further members or for the disk, and internal topics are quick to create.
-pub(super) const DEFAULTS: [(&str, &str); 6] = [
+pub(super) const DEFAULTS: [(&str, &str); 7] = [
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.streams.initial.rebalance.delay.ms", "0"),
     ("log.flush.policy", "background"),
+    ("log.trash.retention.ms", "0"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
     ("share.coordinator.state.topic.num.partitions", "1"),

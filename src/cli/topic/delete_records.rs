@@ -2,16 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
-use crate::choice::confirm_loss;
+use super::trash::{check_places, confirm_with_trash, tell_of_undo};
+
 use crate::connect::meant_partitions;
 use crate::error::{CliError, Result};
 use crate::files::{self, read_text};
 use crate::outcome::{Outcome, conclude};
-use crate::output::Format;
+use crate::output::{Format, print};
 use crate::partitions::TopicPartitions;
 use crate::when;
 use klamm_base::ids::{Offset, TimestampMs, TopicPartition};
@@ -21,12 +23,14 @@ use klamm_client::topics::HIGH_WATERMARK;
 
 #[derive(Args)]
 #[command(
-    after_help = "The command deletes all records before the offset. Only a backup can bring them back. If one of the partitions does not exist or is offline, nothing is deleted.
+    after_help = "The command deletes all records before the offset. They stay in the trash for a day, and 'klamm topic restore' brings them back. --permanent erases them from every disk, together with all records that were deleted earlier. If a place may still have them, such as a stopped node or the bucket, the command names it and exits with 1. If one of the partitions does not exist or is offline, nothing is deleted.
 
 Examples:
   klamm topic delete-records orders:0 --offset 1000
   klamm topic delete-records orders --all
   klamm topic delete-records orders --before '30d ago' --dry-run
+  klamm topic delete-records orders:0 --offset 1000 --permanent
+  klamm topic delete-records orders --deleted --permanent    # empties the trash of this topic
   klamm topic delete-records --offset-json-file offsets.json"
 )]
 pub struct DeleteRecords {
@@ -38,6 +42,9 @@ pub struct DeleteRecords {
     topic: Option<TopicPartitions>,
     #[command(flatten)]
     upto: UpTo,
+    /// Skip the trash, and erase the records from every disk
+    #[arg(long)]
+    permanent: bool,
     /// Also delete records of the topic that holds the schemas
     #[arg(long)]
     force: bool,
@@ -61,6 +68,9 @@ struct UpTo {
     /// Delete all existing records
     #[arg(long)]
     all: bool,
+    /// With --permanent: erase only the records that are deleted already
+    #[arg(long, requires = "permanent")]
+    deleted: bool,
     /// Read partitions and offsets from a file in the format of kafka-delete-records:
     /// {"partitions": [{"topic": "t", "partition": 0, "offset": 5}], "version": 1}
     #[arg(long, value_name = "FILE", value_parser = files::path(), conflicts_with = "topic")]
@@ -97,18 +107,28 @@ struct Deleted {
 
 impl DeleteRecords {
     pub async fn run(self, client: &Client, format: Format) -> Result {
+        if self.permanent {
+            client.check_erasure().await?;
+        }
         let wanted = self.wanted(client).await?;
-        confirm_loss(
-            &client.loss_of_records(&wanted).await,
-            self.yes || self.dry_run,
-        )
-        .await?;
+        let loss = client.loss_of_records(&wanted);
+        let trash =
+            confirm_with_trash(client, loss, self.permanent, self.yes || self.dry_run).await?;
         let own = super::own_topics(self.force);
         let answers = if self.dry_run {
             client.preview_deletion_of_records(wanted, own).await?
         } else {
             client.delete_records(wanted, own).await?
         };
+        let mut starts = BTreeMap::<Arc<str>, BTreeMap<i32, Offset>>::new();
+        for (partition, answer) in answers.iter().filter(|_| !self.dry_run) {
+            if let Ok(start) = answer {
+                starts
+                    .entry(partition.topic.clone())
+                    .or_default()
+                    .insert(partition.partition, *start);
+            }
+        }
         let outcomes = answers.into_iter().map(|(partition, answer)| Outcome {
             name: partition.to_string(),
             result: answer.map(|low_watermark| Deleted {
@@ -118,7 +138,7 @@ impl DeleteRecords {
                 deleted: !self.dry_run,
             }),
         });
-        conclude(format, "partitions", outcomes.collect(), |name, deleted| {
+        let concluded = conclude(format, "partitions", outcomes.collect(), |name, deleted| {
             let verb = if self.dry_run {
                 "would begin"
             } else {
@@ -128,7 +148,24 @@ impl DeleteRecords {
                 "Partition {name} {verb} at offset {}.",
                 deleted.low_watermark
             )
-        })
+        });
+        if !self.permanent {
+            tell_of_undo(
+                trash,
+                format,
+                &Vec::from_iter(starts.keys().map(|it| &**it)),
+            );
+            return concluded;
+        }
+        let mut places = Vec::new();
+        for (topic, before) in &starts {
+            places.extend(client.erase_records(topic, before).await?.remaining);
+        }
+        concluded.and(check_places(&places))?;
+        if !starts.is_empty() && !format.is_json() {
+            print("No disk has the earlier records any more.\n")?;
+        }
+        Ok(())
     }
 
     async fn wanted(&self, client: &Client) -> Result<Vec<(TopicPartition, Offset)>> {
@@ -147,7 +184,10 @@ impl DeleteRecords {
         }
         let partitions = meant_partitions(client, self.topic.as_slice()).await?;
         let Some(before) = self.upto.before else {
-            let offset = self.upto.offset.unwrap_or(HIGH_WATERMARK);
+            let offset =
+                self.upto
+                    .offset
+                    .unwrap_or(if self.upto.deleted { 0 } else { HIGH_WATERMARK });
             return Ok(partitions
                 .into_iter()
                 .map(|partition| (partition, offset))

@@ -37,6 +37,7 @@ Examples:
   klamm topic list 'orders-*'
   klamm topic list --idle 30d
   klamm topic list --internal
+  klamm topic list --deleted
   klamm topic list --names | xargs klamm topic describe"
 )]
 pub struct List {
@@ -49,6 +50,9 @@ pub struct List {
     /// Show only topics without a record from this period, and without a member of a group that reads them
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     idle: Option<Duration>,
+    /// Show the trash: the deleted topics and records that 'klamm topic restore' can bring back
+    #[arg(long, conflicts_with = "idle")]
+    deleted: bool,
     /// Print only names, one per line
     #[arg(long, short)]
     names: bool,
@@ -139,6 +143,9 @@ impl Row {
 
 impl List {
     pub async fn run(self, client: &Client, format: Format) -> Result {
+        if self.deleted {
+            return super::trash::show(client, format, &self.topics, self.names).await;
+        }
         let mut metadata = client.metadata(Topics::All, false).await?;
         if !self.names {
             client.add_reassignments(&mut metadata).await;

@@ -7,12 +7,14 @@ mod create;
 mod delete;
 mod delete_records;
 mod describe;
+mod erase;
 mod list;
 mod offsets;
 mod on_disk;
 mod reassign;
 mod replicate;
 mod restore;
+mod trash;
 
 use clap::{Args, Subcommand};
 
@@ -48,7 +50,7 @@ enum TopicCommand {
     Describe(describe::Describe),
     /// Change the configuration of a topic or its number of partitions
     Alter(alter::Alter),
-    /// Delete topics and all their records
+    /// Delete topics and all their records; they stay in the trash for a day
     Delete(delete::Delete),
     /// Like 'klamm topic alter --partitions', with the number of partitions to add
     #[command(hide = true)]
@@ -63,8 +65,10 @@ enum TopicCommand {
     Copy(Box<copy::Copy>),
     /// Delete the oldest records of partitions, up to an offset
     DeleteRecords(delete_records::DeleteRecords),
-    /// Bring a topic back from the backup, as it was at an earlier time
+    /// Undo the deletion of a topic or of records, or bring back an earlier state from the backup
     Restore(restore::Restore),
+    /// Erase all values of a key in a compacted topic from every disk
+    Erase(erase::Erase),
 }
 
 pub fn run(args: TopicArgs) -> Result {
@@ -87,6 +91,7 @@ pub fn run(args: TopicArgs) -> Result {
             TopicCommand::Copy(_) => unreachable!("it has been run"),
             TopicCommand::DeleteRecords(command) => command.run(client, format).await,
             TopicCommand::Restore(command) => command.run(client, format).await,
+            TopicCommand::Erase(command) => command.run(&args.connect, format).await,
         }
     })
 }

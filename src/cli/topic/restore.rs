@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::choice::confirm_removal;
 use crate::error::{CliError, Result};
 use crate::output::{Format, note, print};
 use crate::settings::{Setting, topic_setting};
@@ -17,7 +18,7 @@ use klamm_client::Client;
 use klamm_client::restores::{Attempt, Report};
 use klamm_client::words::plural;
 use klamm_protocol::links;
-use klamm_protocol::restores::{RestoreTopicRequest, RestoreTopicResponse};
+use klamm_protocol::restores::{RestoreTopicRequest, RestoreTopicResponse, Scope};
 
 const POLL: Duration = Duration::from_millis(200);
 /// Without a terminal, progress is a line after each such time.
@@ -25,14 +26,15 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
 #[command(
-    after_help = "A deleted topic returns with all its records. With --at, and for a topic that still exists, the
-command restores one restore point. The LAST SEEN time in 'klamm backup list' names a deleted topic.
+    after_help = "A deleted topic comes out of the trash with all its records, its configs and its groups. For a topic
+that exists, the command brings back its deleted records, and resets a lowered retention.
+'klamm topic list --deleted' shows the trash.
 
-The nodes copy the records into a new topic, with the same offsets, and commit the offsets that
-groups had for it. Its clients wait until that is complete. An interrupted command does not stop
-the nodes: repeat it to wait again, or delete the topic to give up.
+With --at, and for what has left the trash, the nodes copy one restore point of the backup into a
+new topic. Its clients wait until that is complete. An interrupted command does not stop the nodes:
+repeat it to wait again, or delete the topic to give up.
 
-It needs ALTER on the cluster, and CREATE for the new topic. --replace also needs DELETE for it.
+It needs ALTER on the cluster, and CREATE for the topic. --replace also needs DELETE for it.
 
 Examples:
   klamm topic restore orders
@@ -41,30 +43,33 @@ Examples:
   klamm topic restore clicks --config retention.ms=-1 --dry-run"
 )]
 pub struct Restore {
-    /// Name of the topic in the backup
+    /// Name of the topic in the trash or the backup
     topic: String,
-    /// Restore the last restore point before this time, such as '2h ago'
+    /// Restore the last restore point before this time, such as '2h ago', or the topic that was deleted at it
     #[arg(long, value_name = "TIME", value_parser = when::past)]
     at: Option<TimestampMs>,
     /// Restore all uploads, up to --at, and not a restore point
     #[arg(long)]
     latest: bool,
-    /// Name of the new topic [default: the name in the backup]
+    /// Name of the restored topic [default: its former name]
     #[arg(long = "as", value_name = "NAME")]
     name: Option<String>,
-    /// Delete the topic that has the name now. It can be restored in turn
+    /// Move the topic that has the name now to the trash. A topic from the trash gets its records appended
     #[arg(long)]
     replace: bool,
-    /// Number of replicas [default: that in the backup, at most one for each node]
+    /// Number of replicas of a copy [default: that of a new topic]
     #[arg(long, short, alias = "replicas", value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// Leave out the records of missing or damaged objects
     #[arg(long)]
     accept_missing: bool,
-    /// Replace a config of the backup; sizes and times can have units
+    /// Set a config of the restored topic; sizes and times can have units
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = topic_setting)]
     config: Vec<Setting>,
-    /// Show what would be restored; create nothing
+    /// Do not ask. A script needs this only if --replace removes records
+    #[arg(long, short)]
+    yes: bool,
+    /// Show what would be restored; change nothing
     #[arg(long)]
     dry_run: bool,
 }
@@ -76,7 +81,7 @@ impl Restore {
             key: it.key.clone(),
             value: it.value.clone(),
         };
-        let request = RestoreTopicRequest {
+        let mut request = RestoreTopicRequest {
             source: self.topic.clone(),
             name: name.clone(),
             at_ms: self.at,
@@ -87,6 +92,16 @@ impl Restore {
             accepts_missing: self.accept_missing,
             replicas: self.replication_factor.unwrap_or(0),
         };
+        if self.replace && !self.dry_run {
+            let dry_run = RestoreTopicRequest {
+                is_dry_run: true,
+                ..request.clone()
+            };
+            let planned = begin(client, &dry_run).await?;
+            confirm_removal(Report::of(&dry_run, &planned).loss(), self.yes).await?;
+            // A repeated request must restore the same topic.
+            request.at_ms = request.at_ms.or(planned.deleted_ms);
+        }
         let begun = begin(client, &request).await?;
         let mut report = Report::of(&request, &begun);
         let findings = report.findings().join("\n") + "\n";
@@ -101,11 +116,11 @@ impl Restore {
             .add_skipped(skipped)
             .map(|line| line + "\n")
             .unwrap_or_default();
-        format.print(&report, || {
-            format!("{loss}Restored topic {name}. {}\n", report.groups())
-        })?;
-        // The restore is complete, whatever the coordinators do.
-        let _ = tokio::time::timeout(REPORT_INTERVAL, warn_of_jobs(client, name)).await;
+        format.print(&report, || format!("{loss}{}\n", report.conclusion()))?;
+        if report.repeats_jobs() {
+            // The restore is complete, whatever the coordinators do.
+            let _ = tokio::time::timeout(REPORT_INTERVAL, warn_of_jobs(client, name)).await;
+        }
         Ok(())
     }
 }
@@ -130,17 +145,17 @@ async fn warn_of_jobs(client: &Client, topic: &str) -> Result {
     Ok(())
 }
 
-/// Waits for the last uploads of a deleted topic.
+/// Waits for open transactions and for leaders.
 async fn begin(client: &Client, request: &RestoreTopicRequest) -> Result<RestoreTopicResponse> {
-    let mut reported: Option<Instant> = None;
+    let mut next_report = Instant::now() + 5 * POLL;
     loop {
         match client.restore_topic(request).await? {
             Attempt::Begun(begun) => return Ok(*begun),
-            Attempt::Closing(why) if reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) => {
+            Attempt::Waiting(why) if Instant::now() >= next_report => {
                 note(why);
-                reported = Some(Instant::now());
+                next_report = Instant::now() + REPORT_INTERVAL;
             }
-            Attempt::Closing(_) => {}
+            Attempt::Waiting(_) => {}
             Attempt::Unsupported => {
                 return Err(CliError::failed_with_tip(
                     "this cluster cannot restore a topic",
@@ -148,13 +163,20 @@ async fn begin(client: &Client, request: &RestoreTopicRequest) -> Result<Restore
                 ));
             }
         }
+        tokio::time::sleep(POLL).await;
     }
 }
 
 /// Returns the number of objects that were left out.
 async fn wait(client: &Client, name: &str, begun: &RestoreTopicResponse) -> Result<i32> {
     let style = ProgressStyle::with_template("Restoring {bar:30} {percent}%, {eta} left");
-    let bar = ProgressBar::new(begun.offsets as u64)
+    let appended = if begun.scope == Scope::TrashedTopic as i8 {
+        begun.replaced_offsets
+    } else {
+        0
+    };
+    let offsets = begun.offsets.max(0) + appended;
+    let bar = ProgressBar::new(offsets as u64)
         .with_style(style.expect("the template is valid"))
         .with_finish(indicatif::ProgressFinish::AndClear);
     let (mut reported, mut told) = (Instant::now(), HashSet::new());
@@ -168,9 +190,7 @@ async fn wait(client: &Client, name: &str, begun: &RestoreTopicResponse) -> Resu
             return Ok(state.skipped_objects);
         }
         // A node that does not answer is missing in the sum.
-        let copied = bar
-            .position()
-            .max(state.copied.clamp(0, begun.offsets.max(0)) as u64);
+        let copied = bar.position().max(state.copied.clamp(0, offsets) as u64);
         bar.set_position(copied);
         for problem in state
             .problems
@@ -182,7 +202,7 @@ async fn wait(client: &Client, name: &str, begun: &RestoreTopicResponse) -> Resu
         if reported.elapsed() >= REPORT_INTERVAL && !io::stderr().is_terminal() {
             note(format!(
                 "Restored {copied} of {}.",
-                plural(begun.offsets, "offset")
+                plural(offsets, "offset")
             ));
             reported = Instant::now();
         }

@@ -60,9 +60,16 @@ impl Admin {
         }
     }
 
+    /// Skips the trash, where the records of many measurements would fill the disks.
     pub fn delete_topic(&self, name: &str) -> Result<()> {
         let deleting = self.client.delete_topic(name, OwnTopics::Protect);
-        Ok(self.runtime.block_on(deleting)?)
+        self.runtime.block_on(deleting)?;
+        // Kafka cannot erase, and a topic that stays in the trash is no failure of the measurement.
+        let _ = self.runtime.block_on(async {
+            self.client.check_erasure().await?;
+            self.client.erase_deleted_topics(name).await
+        });
+        Ok(())
     }
 
     fn metadata(&self, topics: Topics<'_>) -> Result<ClusterMetadata> {

@@ -46,6 +46,8 @@ pub struct Removal {
     pub staying: usize,
     /// The nodes that had stopped before the plan was made.
     pub stopped: Vec<BrokerId>,
+    /// The nodes have replicas of deleted topics, which the controller moves by itself.
+    pub has_trash: bool,
     /// The nodes that are not marked as leaving yet.
     unmarked: Vec<BrokerId>,
     may_reduce: bool,
@@ -65,12 +67,15 @@ impl Removal {
     /// Whether the nodes have no replicas, and get none.
     pub fn is_done(&self) -> bool {
         let lists = [&self.plan.moves, &self.plan.under_way, &self.reductions];
-        self.unmarked.is_empty() && lists.iter().all(|moves| moves.is_empty())
+        self.allows_stop() && lists.iter().all(|moves| moves.is_empty())
     }
 
     /// Whether the other nodes can do without these.
     pub fn allows_stop(&self) -> bool {
-        self.unmarked.is_empty() && self.next_moves().is_empty() && self.plan.under_way.is_empty()
+        self.unmarked.is_empty()
+            && !self.has_trash
+            && self.next_moves().is_empty()
+            && self.plan.under_way.is_empty()
     }
 }
 
@@ -125,6 +130,7 @@ impl Client {
             // Kafka would give a running node the replicas again.
             may_reduce: facts.is_klamm || stopped.len() == nodes.len(),
             stopped,
+            has_trash: false,
             unmarked: Vec::new(),
         };
         let mut holders = Vec::new();
@@ -136,6 +142,18 @@ impl Client {
                 }
                 continue;
             };
+            let topic = &*node.offline_trash;
+            if !topic.is_empty() {
+                return Err(MoveError::refused(
+                    format!(
+                        "{refusal}: a partition of the deleted topic {topic} is offline, so its records cannot be copied"
+                    ),
+                    format!(
+                        "start the stopped nodes again, or give the topic up with 'klamm topic delete {topic} --deleted --permanent'"
+                    ),
+                ));
+            }
+            removal.has_trash |= node.has_trash;
             holders.extend(node.holds_partitions.then_some(id));
             removal
                 .unmarked

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use super::origins::{self, Job, Origins, Skip};
+use super::origins::{Job, Origins, Skip};
 use super::progress::{Attempt, Progress};
 use super::sending::{Sender, concerns_record, is_refusal};
 use crate::Client;
@@ -20,7 +20,7 @@ use klamm_base::ErrorCode;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_network::connection::ClientError;
 pub use klamm_protocol::dead_letter::progress_group;
-use klamm_protocol::dead_letter::{CANCELLED, SKIPPED, progress_group_of_skipped};
+use klamm_protocol::dead_letter::{self, CANCELLED, SKIPPED, progress_group_of_skipped};
 use klamm_protocol::record::owned::Record;
 
 /// No further letter is added to a portion of this size.
@@ -55,8 +55,8 @@ impl RedriveOptions {
 
 /// Whether a run for this group, with or without `skipped_jobs`, sends the letter back.
 pub(super) fn is_sent_back(letter: &Record, group: &str, skipped_jobs: bool) -> bool {
-    let message = origins::header(letter, "message");
-    origins::header(letter, "group") == Some(group)
+    let message = dead_letter::header(letter, "message");
+    dead_letter::header(letter, "group") == Some(group)
         && message != Some(CANCELLED)
         && (message == Some(SKIPPED)) == skipped_jobs
 }

@@ -7,10 +7,10 @@ use crate::Client;
 use crate::producer::Partitioner;
 use crate::records::lookup::Lookup;
 use klamm_base::ErrorCode;
-use klamm_base::ids::{Offset, TopicId, TopicPartition};
+use klamm_base::ids::{TopicId, TopicPartition};
 use klamm_base::metadata::uuid64;
 use klamm_network::connection::ClientError;
-use klamm_protocol::dead_letter::{HEADER_PREFIX, is_header_of_broker};
+use klamm_protocol::dead_letter::{has_copy, header, is_header_of_broker, origin};
 use klamm_protocol::record::owned::Record;
 use klamm_protocol::share::RestoredFrom;
 
@@ -136,26 +136,4 @@ fn is_unreadable(error: &ClientError) -> bool {
     use ErrorCode::{CorruptMessage, KafkaStorageError};
     matches!(error, ClientError::Records { .. })
         || matches!(error.code(), Some(CorruptMessage | KafkaStorageError))
-}
-
-/// The value of a header that the broker has added to a dead letter.
-pub(super) fn header<'a>(letter: &'a Record, name: &str) -> Option<&'a str> {
-    let mut headers = letter.headers.iter();
-    let (_, value) = headers
-        .rfind(|(key, _)| key.strip_prefix(HEADER_PREFIX.as_bytes()) == Some(name.as_bytes()))?;
-    std::str::from_utf8(value.as_ref()?).ok()
-}
-
-pub(super) fn has_copy(letter: &Record) -> bool {
-    let mut headers = letter.headers.iter();
-    letter.key.is_some()
-        || letter.value.is_some()
-        || headers.any(|(name, _)| !is_header_of_broker(name))
-}
-
-pub(super) fn origin(letter: &Record) -> Option<(TopicPartition, Offset)> {
-    let header = |name| header(letter, name);
-    let number = header("partition")?.parse().ok();
-    let partition = TopicPartition::new(header("topic")?, number.filter(|it| *it >= 0)?);
-    Some((partition, header("offset")?.parse().ok()?))
 }

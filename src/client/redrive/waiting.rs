@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::letters::is_sent_back;
-use super::origins::{has_copy, origin};
 use super::{progress_group, sources};
 use crate::Client;
 use crate::records::lookup::read;
 use klamm_base::ids::{Offset, TopicPartition};
 use klamm_network::connection::ClientError;
+use klamm_protocol::dead_letter::{has_copy, origin};
 
 /// Most fetches for one group, of up to 1 MiB each.
 const FETCHES_MAX: usize = 64;

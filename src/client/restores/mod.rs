@@ -1,4 +1,4 @@
-//! Restores a topic from the backup into the running cluster. The nodes do the work.
+//! Restores a topic from the trash or the backup into the running cluster. The nodes do the work.
 
 mod report;
 
@@ -26,8 +26,8 @@ fn subject(topic: &str) -> String {
 /// The answer to a request for a restore.
 pub enum Attempt {
     Begun(Box<RestoreTopicResponse>),
-    /// The end of the deleted topic is not in the bucket yet, as this sentence says. Ask again.
-    Closing(String),
+    /// The restore cannot begin yet, as this sentence says. Ask again.
+    Waiting(String),
     /// The cluster is Kafka, or an older klamm.
     Unsupported,
 }
@@ -38,22 +38,6 @@ impl Client {
         &self,
         request: &RestoreTopicRequest,
     ) -> Result<Attempt, ClientError> {
-        let mut request = request.clone();
-        if request.replaces && request.at_ms.is_none() && !request.is_dry_run {
-            // Otherwise, a repeated request would restore the topic that the first one has replaced.
-            let dry_run = RestoreTopicRequest {
-                is_dry_run: true,
-                ..request.clone()
-            };
-            match self.ask_for_restore(&dry_run).await? {
-                Attempt::Begun(planned) => request.at_ms = planned.deleted_ms,
-                other => return Ok(other),
-            }
-        }
-        self.ask_for_restore(&request).await
-    }
-
-    async fn ask_for_restore(&self, request: &RestoreTopicRequest) -> Result<Attempt, ClientError> {
         let patient = self.another_with(ClientOptions {
             request_timeout: PLANNING_TIMEOUT,
             ..self.options().clone()
@@ -68,7 +52,7 @@ impl Client {
             let response = connection.send_version(request, VERSION).await?;
             match response.error_code.err() {
                 None => Ok(Attempt::Begun(Box::new(response))),
-                Some(_) if response.is_closing => Ok(Attempt::Closing(response.error_message)),
+                Some(_) if response.is_waiting => Ok(Attempt::Waiting(response.error_message)),
                 Some(code) => {
                     let message = Some(&*response.error_message).filter(|it| !it.is_empty());
                     // The missing right is one for the new topic.

@@ -22,12 +22,13 @@ pub struct Report<'a> {
     continued: bool,
     /// The time of the restored state.
     at: TimestampMs,
-    /// `restore_point`, `uploads`, or `deletion` for a deleted topic with all its records.
+    /// `restore_point`, `uploads`, `deletion` for a deleted topic with all its records, or `deleted_records`.
     state: &'static str,
     /// All records that were acknowledged before this time are restored. Null if that is unknown.
     complete_to: Option<TimestampMs>,
     partitions: i32,
     replication_factor: i32,
+    /// −1 if a leader has not answered.
     offsets: i64,
     /// Offsets that the bucket has, and that are not restored.
     later_offsets: i64,
@@ -43,12 +44,23 @@ pub struct Report<'a> {
     lacks_groups: bool,
     /// The present topic with this name is deleted.
     replaces: bool,
+    /// Its offsets, or −1 if they are unknown. They are appended to a topic from the trash.
+    replaced_offsets: i64,
+    /// The groups that may get the appended records again.
+    readers: &'a [String],
+    from_trash: bool,
+    /// The keys of the configs that are set back, because they would remove the records again.
+    reverted_configs: &'a [String],
     configs: BTreeMap<&'a str, &'a str>,
     exceeds_retention_bytes: bool,
     /// The times for `--at` of other deleted topics with the same name.
     other_deletions: &'a [TimestampMs],
     #[serde(skip)]
     scope: Scope,
+    #[serde(skip)]
+    is_without_groups: bool,
+    #[serde(skip)]
+    ignores_replicas: bool,
 }
 
 impl<'a> Report<'a> {
@@ -64,7 +76,8 @@ impl<'a> Report<'a> {
             state: match scope {
                 Scope::Point => "restore_point",
                 Scope::Uploads => "uploads",
-                Scope::Deletion => "deletion",
+                Scope::Deletion | Scope::TrashedTopic => "deletion",
+                Scope::TrashedRecords | Scope::Copy => "deleted_records",
             },
             complete_to: Some(begun.complete_ms).filter(|time| *time > 0),
             partitions: begun.partitions,
@@ -77,6 +90,16 @@ impl<'a> Report<'a> {
             missing_objects: begun.missing_objects,
             lacks_groups: begun.lacks_groups,
             replaces: begun.replaces,
+            replaced_offsets: begun.replaced_offsets,
+            from_trash: matches!(
+                scope,
+                Scope::TrashedTopic | Scope::TrashedRecords | Scope::Copy
+            ),
+            reverted_configs: &begun.reverted,
+            readers: &begun.readers,
+            is_without_groups: begun.is_without_groups,
+            ignores_replicas: request.replicas != 0
+                && i32::from(request.replicas) != begun.replicas,
             configs: begun
                 .configs
                 .iter()
@@ -90,19 +113,25 @@ impl<'a> Report<'a> {
 
     /// Each is one or two sentences.
     pub fn findings(&self) -> Vec<String> {
-        let mut lines = vec![format!(
-            "The backup has {} as of {}: {}, {}.",
-            self.source,
-            shown(self.at),
-            plural(self.partitions, "partition"),
-            plural(self.offsets, "offset"),
-        )];
+        let mut lines = vec![self.contents()];
         if self.continued {
             lines.push(
                 "An earlier command has begun this restore, so its time and configs apply.".into(),
             );
-        } else {
+        } else if !self.from_trash {
             lines.push(self.completeness());
+        }
+        if self.scope == Scope::TrashedRecords {
+            lines.extend(
+                self.reverted_configs
+                    .iter()
+                    .map(|key| match self.configs.get(&**key) {
+                        Some(&"-1") => format!("{key} is set to -1, so that no record is removed again. If that was not its former value, correct the cluster's default, and then delete this config."),
+Some(value) => format!("{key} is reset to {value}, so that no record is removed again."),
+None => format!("{key} is reset to its default, so that no record is removed again."),
+}),
+            );
+            return lines;
         }
         lines.extend(self.losses());
         let configs = self
@@ -119,20 +148,82 @@ impl<'a> Report<'a> {
             "Topic {} gets {replicas} and {configs}.",
             self.topic
         ));
-        if self.replaces {
-            lines.push(format!("The present topic {} is deleted. `klamm backup list` then shows it, and it can be restored in turn.", self.topic));
+        if self.ignores_replicas {
+            lines.push(
+                "It keeps the replicas that it had. `klamm topic replicate` changes their number."
+                    .into(),
+            );
+        }
+        if self.replaces && self.from_trash {
+            lines.push(format!(
+                "The present topic {} has {}. Its committed records are appended, and it goes to the trash.",
+                self.topic,
+                plural(self.replaced_offsets, "offset")));
+            if self.replaced_offsets > 0 && !self.readers.is_empty() {
+                lines.push(format!(
+                    "These groups read it: {}. A group that had not read the deleted topic to its end gets the appended records again, also with exactly-once semantics.",
+                    list(self.readers)
+                ));
+            }
+        } else if self.replaces {
+            let loss = self.loss().map(|it| format!(": {it}")).unwrap_or_default();
+            lines.push(format!(
+                "The present topic {} goes to the trash{loss}.",
+                self.topic
+            ));
         }
         if self.exceeds_retention_bytes {
             lines.push("After the restore, retention may delete the oldest records. A larger retention.bytes keeps them.".into());
         }
         lines.extend(self.other_deletions.iter().map(|time| {
             format!(
-                "The backup has another topic {}, which was deleted. `klamm backup list` shows its size. To restore that one, add --at {}.",
+                "{} another topic {}, which was deleted. To restore that one, add --at {}.",
+                if self.from_trash {
+                    "The trash has"
+                } else {
+                    "The backup has"
+                },
                 self.source,
                 shown(*time)
             )
         }));
         lines
+    }
+
+    fn contents(&self) -> String {
+        let (source, at) = (self.source, shown(self.at));
+        let partitions = plural(self.partitions, "partition");
+        let offsets = match self.offsets {
+            ..0 => "an unknown number of offsets".to_owned(),
+            count => plural(count, "offset"),
+        };
+        match self.scope {
+            Scope::TrashedTopic => {
+                format!("The trash has {source}, deleted at {at}: {partitions}, {offsets}.")
+            }
+            Scope::TrashedRecords if self.offsets == 0 => {
+                format!("The changed configs of {source} have removed no records yet.")
+            }
+            Scope::TrashedRecords => format!("The trash has {offsets} of {source}."),
+            Scope::Copy => {
+                format!("With its records in the trash, {source} has {partitions} and {offsets}.")
+            }
+            _ => format!("The backup has {source} as of {at}: {partitions}, {offsets}."),
+        }
+    }
+
+    /// What the restore takes away from clients, as a sentence without its capital and its full stop.
+    pub fn loss(&self) -> Option<String> {
+        let records = match self.replaced_offsets {
+            _ if !self.replaces || self.from_trash => return None,
+            0 => return None,
+            ..0 => "all records".to_owned(),
+            count => format!("about {}", plural(count, "record")),
+        };
+        Some(format!(
+            "this removes {records} of {}, and puts those of the backup in their place",
+            self.topic
+        ))
     }
 
     fn completeness(&self) -> String {
@@ -157,7 +248,7 @@ impl<'a> Report<'a> {
                 "{known}. The bucket has {}; --latest without --at restores all uploads.",
                 plural(self.later_offsets, "later offset")
             ),
-            (Scope::Uploads, None) => format!(
+            (_, None) => format!(
                 "{known}. The bucket has {}.",
                 plural(self.later_offsets, "later offset")
             ),
@@ -191,9 +282,36 @@ impl<'a> Report<'a> {
         ))
     }
 
+    /// The sentences after the restore.
+    pub fn conclusion(&self) -> String {
+        if self.scope == Scope::TrashedRecords && self.offsets == 0 {
+            return format!("Restored the configs of topic {}.", self.topic);
+        }
+        let what = if self.scope == Scope::TrashedRecords {
+            "the deleted records of topic"
+        } else {
+            "topic"
+        };
+        format!("Restored {what} {}. {}", self.topic, self.groups())
+    }
+
+    /// Whether share groups have lost their states, and begin at their oldest unfinished jobs.
+    pub fn repeats_jobs(&self) -> bool {
+        !self.from_trash
+    }
+
     /// Where groups continue, as a sentence.
     pub fn groups(&self) -> &'static str {
         match self.scope {
+            Scope::TrashedTopic if self.replaced_offsets > 0 => {
+                "Groups continue at their first unread record."
+            }
+            Scope::TrashedTopic => "Groups continue where they were.",
+            Scope::TrashedRecords => {
+                "Groups that have moved past these records stay there; `klamm group reset-offsets` takes them back."
+            }
+            Scope::Copy => "Groups have no offsets in it.",
+            _ if self.is_without_groups => "Groups have no offsets in it.",
             _ if self.lacks_groups => {
                 "The bucket no longer has the offsets of all groups; set them with `klamm group reset-offsets`."
             }

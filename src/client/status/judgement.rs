@@ -15,7 +15,7 @@ use crate::words::{list, named_nodes, plural, size};
 use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
-use klamm_protocol::node_state::{CLOSING_TOPICS, NO_SUCCESSOR, UNCLEAN_ELECTION};
+use klamm_protocol::node_state::{NO_SUCCESSOR, UNCLEAN_ELECTION};
 
 pub const RECOVER: &str =
     "If the majority is lost for good, `klamm cluster recover` continues from a node that remains";
@@ -227,13 +227,10 @@ fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
         let with_spare = hosted().filter(|p| !facts.needs_every_replica(p));
         must_wait = !stops_without(facts, with_spare, &[id]).is_empty();
     }
-    let reasons = node.concerns.iter().filter_map(|it| match &*it.kind {
-        NO_SUCCESSOR => Some("no follower catches up with some partitions that it leads, so it cannot hand them over"),
-        CLOSING_TOPICS => Some("it has not uploaded the end of a deleted topic yet"),
-        _ => None,
-    });
-    must_wait |= reasons.clone().next().is_some();
-    stops_with_it.extend(reasons.map(String::from));
+    if node.concerns.iter().any(|it| &*it.kind == NO_SUCCESSOR) {
+        must_wait = true;
+        stops_with_it.push("no follower catches up with some partitions that it leads, so it cannot hand them over".into());
+    }
     let role = match &facts.quorum {
         None => "unknown",
         Some(quorum) if quorum.leader == id => "controller",

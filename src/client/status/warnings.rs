@@ -10,13 +10,13 @@ use klamm_base::config::replicas::SAFE_REPLICAS;
 use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
 use klamm_protocol::node_state::{
-    CLOSING_TOPICS, DOWNLOADING, NO_ACLS, NO_SUCCESSOR, RESTORING_TOPIC, SLOW_LOOKUPS,
+    DOWNLOADING, NO_ACLS, NO_SUCCESSOR, RESTORING_TOPIC, SLOW_LOOKUPS,
 };
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Warning {
-    /// `low_min_isr`, `cordoned`, `leaving`, `slow_lookups`, `restoring_topic`, `downloading`, `no_successor`,
-    /// `no_acls` or `closing_topics`.
+    /// `low_min_isr`, `cordoned`, `leaving`, `slow_lookups`, `restoring_topic`, `downloading`, `no_successor`
+    /// or `no_acls`.
     pub kind: &'static str,
     pub message: String,
     pub advice: String,
@@ -44,7 +44,6 @@ pub(super) fn warning_kind(concern: &str) -> Option<&'static str> {
         DOWNLOADING => Some("downloading"),
         NO_SUCCESSOR => Some("no_successor"),
         NO_ACLS => Some("no_acls"),
-        CLOSING_TOPICS => Some("closing_topics"),
         _ => None,
     }
 }

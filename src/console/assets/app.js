@@ -22,6 +22,7 @@ import { Subject } from "./screens/subject.js";
 import { Subjects } from "./screens/subjects.js";
 import { Topic } from "./screens/topic.js";
 import { Topics } from "./screens/topics.js";
+import { Trash } from "./screens/trash.js";
 import { Users } from "./screens/users.js";
 import { Frame } from "./ui/frame.js";
 import { Content, Page } from "./ui/page.js";
@@ -33,6 +34,7 @@ const SCREENS = new Map([
   ["nodes", [Overview, Node]],
   ["topics", [Topics, Topic]],
   ["new-topic", [NewTopic]],
+  ["trash", [Trash]],
   ["groups", [Groups, Group]],
   ["queues", [Groups, Group]],
   ["schemas", [Subjects, Subject]],

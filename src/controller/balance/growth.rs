@@ -51,7 +51,9 @@ impl<'a> Growth<'a> {
     /// Whether a topic lacks the replicas to survive the loss of a node, and gets them without a command.
     pub fn makes_safe(&self, topic: &TopicImage) -> bool {
         let mut replicas = topic.partitions.iter().map(|it| it.settled_replicas());
-        self.goal(topic) >= SAFE_REPLICAS && replicas.any(|count| count < SAFE_REPLICAS)
+        !topic.is_in_trash()
+            && self.goal(topic) >= SAFE_REPLICAS
+            && replicas.any(|count| count < SAFE_REPLICAS)
     }
 
     /// Whether a partition should get replicas now. The nodes may lack the space.
@@ -124,7 +126,9 @@ impl<'a> Growth<'a> {
     /// replica while the cluster has only two nodes.
     fn wanted(&self, topic: &TopicImage) -> usize {
         let goal = self.goal(topic);
-        let waits = self.active < goal.min(SAFE_REPLICAS) || self.image.is_being_restored(topic.id);
+        let waits = self.active < goal.min(SAFE_REPLICAS)
+            || self.image.is_being_restored(topic.id)
+            || topic.is_in_trash();
         if waits { 0 } else { goal.min(self.active) }
     }
 

@@ -73,11 +73,18 @@ impl Controller {
             let message = format!("Node {id} is not leaving. Its removal may have been cancelled.");
             return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
-        let partitions = draft.topics().iter_by_id().flat_map(|it| &it.partitions);
-        let mut replicas = partitions.flat_map(|partition| &partition.replicas);
-        if let Some(id) = replicas.find(|id| nodes.contains(id)) {
-            let message = format!("Node {id} still has replicas.");
-            return Err(ApiError::new(ErrorCode::ReassignmentInProgress, message));
+        for topic in draft.topics().iter_by_id() {
+            let mut replicas = topic.partitions.iter().flat_map(|it| &it.replicas);
+            if let Some(id) = replicas.find(|id| nodes.contains(id)) {
+                let mut message = format!("Node {id} still has replicas.");
+                if topic.is_in_trash() {
+                    let name = draft.shown_name(topic);
+                    message = format!(
+                        "Node {id} still has replicas of the deleted topic {name}. If they cannot move, give the topic up with `klamm topic delete {name} --deleted --permanent`."
+                    );
+                }
+                return Err(ApiError::new(ErrorCode::ReassignmentInProgress, message));
+            }
         }
         Ok(Vec::from_iter(state_record(draft, |state| {
             state.retired.extend(nodes);

@@ -14,6 +14,7 @@ mod share;
 mod stage;
 #[cfg(test)]
 mod tests;
+mod trash;
 
 pub use growth::Growth;
 pub use progress::{describe, waiting_moves};

@@ -21,6 +21,7 @@ pub fn describe(image: &MetadataImage, only: &[RequestedMove]) -> BalanceRespons
         is_drained: image.balance().is_drained(broker.id),
         moves_waiting: 0,
         is_leaving: image.balance().is_leaving(broker.id),
+        ..BalancedNode::default()
     });
     let mut response = BalanceResponse {
         metadata_offset: image.offset(),
@@ -28,6 +29,18 @@ pub fn describe(image: &MetadataImage, only: &[RequestedMove]) -> BalanceRespons
         level: image.klamm_version(),
         ..BalanceResponse::default()
     };
+    for (topic, deleted) in image.trashed_topics() {
+        for partition in &topic.partitions {
+            for id in &partition.replicas {
+                if let Ok(at) = response.nodes.binary_search_by_key(id, |node| node.id) {
+                    response.nodes[at].has_trash = true;
+                    if !partition.has_leader() {
+                        response.nodes[at].offline_trash = deleted.name().to_string().into();
+                    }
+                }
+            }
+        }
+    }
     let only: HashSet<_> = only.iter().map(|it| (it.topic_id, it.partition)).collect();
     let moves = image.balance().moves().iter();
     let moves = moves.filter(|(key, _)| only.is_empty() || only.contains(*key));
@@ -59,7 +72,8 @@ pub fn describe(image: &MetadataImage, only: &[RequestedMove]) -> BalanceRespons
 pub fn waiting_moves(image: &MetadataImage) -> Vec<WaitingMove> {
     let moves = image.balance().moves().iter();
     let queued = moves.filter_map(|(key, planned)| Queued::of(image, *key, planned));
-    let waiting = queued.filter(|queued| queued.stage() == Stage::Waiting);
+    let waiting =
+        queued.filter(|queued| queued.stage() == Stage::Waiting && !queued.topic.is_in_trash());
     let listed = waiting.map(|queued| WaitingMove {
         topic: StrBytes::from_string(queued.topic.name.to_string()),
         partition: queued.index,

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use super::load::Load;
 use super::stage::{Queued, Stage};
+use super::trash::moves_of_trash;
 use crate::Controller;
 use crate::balance_notes::{move_record, state_record};
 use klamm_base::metadata::balance::MoveCause;
@@ -28,7 +29,8 @@ impl Controller {
     /// Schedules the next look at the queue, if there is anything to do.
     pub(crate) fn watch_moves(&mut self, draft: &MetadataImage, now: Mono) {
         let balance = draft.balance();
-        if !balance.moves().is_empty() || balance.state().rate.is_some() {
+        let may_move_trash = !balance.state().leaving.is_empty() && !draft.trash().is_empty();
+        if !balance.moves().is_empty() || balance.state().rate.is_some() || may_move_trash {
             self.next_moves.get_or_insert(now + INTERVAL);
         }
     }
@@ -39,6 +41,10 @@ impl Controller {
         now: Mono,
     ) -> Vec<MetadataRecord> {
         self.watch_moves(draft, now);
+        let of_trash = moves_of_trash(draft);
+        if !of_trash.is_empty() {
+            return of_trash;
+        }
         let moves = draft.balance().moves();
         if moves.is_empty() {
             return Vec::from_iter(state_record(draft, |state| state.rate = None));

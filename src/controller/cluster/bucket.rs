@@ -10,12 +10,9 @@ use crate::Controller;
 use crate::decision::Decision;
 use klamm_base::ApiError;
 use klamm_base::ids::{BrokerId, TopicId};
-use klamm_base::metadata::deleted_topics::DeletedTopic;
 use klamm_base::metadata::uploads::Claim;
 use klamm_base::metadata::{MetadataImage, MetadataRecord, PartitionChange};
-use klamm_protocol::bucket::{
-    ChangeBucketRequest, ChangeBucketResponse, UploadCommit, WholePartition,
-};
+use klamm_protocol::bucket::{ChangeBucketRequest, ChangeBucketResponse, UploadCommit};
 
 /// # Errors
 /// STALE_BROKER_EPOCH.
@@ -46,7 +43,6 @@ pub(crate) fn change_bucket(
     let undated = request.deleted.iter();
     let undated = undated.filter(|id| draft.bucket().deleted_at(**id) == Some(0));
     records.extend(undated.map(|id| deleted(id, Some(request.deleted_ms))));
-    records.extend(whole_topics(draft, &request.whole));
     let is_needed = |id: TopicId| draft.running_restores().any(|(_, it)| it.source_id == id);
     let purged = request.purged.iter();
     let purged =
@@ -57,30 +53,6 @@ pub(crate) fn change_bucket(
     }));
     records.extend(request.emptied.iter().map(|id| deleted(id, None)));
     Ok(Decision::divisible(records, ChangeBucketResponse {}))
-}
-
-/// One record for each deleted topic of which these partitions are news.
-fn whole_topics(
-    draft: &MetadataImage,
-    whole: &[WholePartition],
-) -> impl Iterator<Item = MetadataRecord> {
-    whole
-        .chunk_by(|a, b| a.topic_id == b.topic_id)
-        .filter_map(|reports| {
-            let topic_id = reports[0].topic_id;
-            let before = draft.bucket().restorable_topic(topic_id)?;
-            let mut topic = DeletedTopic::clone(before);
-            for report in reports {
-                let partition = topic
-                    .partitions
-                    .get_mut(usize::try_from(report.partition).ok()?)?;
-                (partition.bytes, partition.is_whole) = (report.bytes, true);
-            }
-            (topic != **before).then(|| MetadataRecord::DeletedTopic {
-                topic_id,
-                topic: Some(Arc::new(topic)),
-            })
-        })
 }
 
 fn accept(

@@ -9,8 +9,11 @@ use std::sync::Arc;
 use super::links;
 use crate::topics::restores::event_message;
 use klamm_base::events::{Event, Kind};
+use klamm_base::metadata::PartitionChange;
 use klamm_base::metadata::access::QuotaEntity;
+use klamm_base::metadata::trash::TrashRecord;
 use klamm_base::metadata::{ConfigResource, MetadataImage, MetadataRecord, ResourceType};
+use klamm_base::topic_name::is_trash_name;
 
 /// Most events of one kind for a decision. One more event counts the other changes.
 const EVENTS_MAX: usize = 100;
@@ -36,7 +39,8 @@ struct Grown {
 }
 
 impl Changes {
-    pub fn add(&mut self, record: &MetadataRecord, before: &MetadataImage) {
+    /// `because` continues a sentence, or is empty.
+    pub fn add(&mut self, record: &MetadataRecord, before: &MetadataImage, because: &str) {
         match record {
             MetadataRecord::Topic { name, .. } => {
                 self.grown.entry(name.clone()).or_default().is_new = true;
@@ -52,10 +56,43 @@ impl Changes {
                     grown.replicas = registration.replicas.len();
                 }
             }
-            MetadataRecord::RemoveTopic { topic_id } => {
-                if let Some(topic) = before.topic_by_id(*topic_id) {
-                    let message = "The topic was deleted.".into();
-                    self.note_topic(Kind::TopicDeleted, message, &topic.name);
+            MetadataRecord::RemoveTopic { topic_id } => match before.topic_by_id(*topic_id) {
+                Some(topic) if !topic.is_in_trash() => {
+                    self.note_topic(
+                        Kind::TopicDeleted,
+                        "The topic was deleted.".into(),
+                        &topic.name,
+                    );
+                }
+                // An empty topic leaves without a cause.
+                Some(topic) if !because.is_empty() => {
+                    let message = format!("The deleted topic has left the trash{because}.");
+                    self.note_topic(Kind::TrashEmptied, message, before.shown_name(topic));
+                }
+                _ => {}
+            },
+            MetadataRecord::Trash(TrashRecord::Rename { topic_id, name }) => {
+                if !is_trash_name(name) {
+                    self.note_topic(
+                        Kind::TopicRestored,
+                        "The topic was taken out of the trash.".into(),
+                        name,
+                    );
+                } else if let Some(topic) = before.topic_by_id(*topic_id) {
+                    self.note_topic(
+                        Kind::TopicDeleted,
+                        "The topic was deleted.".into(),
+                        &topic.name,
+                    );
+                }
+            }
+            MetadataRecord::PartitionChange(change) => {
+                let Some(topic) = before.topic_by_id(change.topic_id) else {
+                    return;
+                };
+                if change.trims.as_ref().is_some_and(Vec::is_empty) {
+                    let message = "The deleted records were taken out of the trash.".into();
+                    self.note_topic(Kind::TopicRestored, message, &topic.name);
                 }
             }
             MetadataRecord::Link { name, link } => {
@@ -75,7 +112,7 @@ impl Changes {
                 self.note(Event::new(Kind::BucketClaimed, message));
             }
             MetadataRecord::TopicRestore { topic_id, restore } => {
-                let message = event_message(restore, before.restore_of(*topic_id).is_none());
+                let message = event_message(restore, !before.is_being_restored(*topic_id));
                 if let Some((topic, message)) = before.topic_by_id(*topic_id).zip(message) {
                     self.note_topic(Kind::TopicRestored, message, &topic.name);
                 }
@@ -100,6 +137,14 @@ impl Changes {
                     self.note(Event::new(kind, message));
                 }
             }
+        }
+    }
+
+    /// For the changes of a decision that empties the trash.
+    pub fn add_emptied(&mut self, change: &PartitionChange, before: &MetadataImage, because: &str) {
+        if let Some(topic) = before.topic_by_id(change.topic_id) {
+            let message = format!("Deleted records have left the trash{because}.");
+            self.note_topic(Kind::TrashEmptied, message, &topic.name);
         }
     }
 

@@ -20,6 +20,7 @@ use klamm_base::metadata::{MetadataImage, MetadataRecord};
 pub(crate) struct Circumstances {
     pub cause: Option<String>,
     pub by: Option<Actor>,
+    pub empties_trash: bool,
 }
 
 /// Collects the events of one decision.
@@ -27,13 +28,20 @@ pub(crate) struct Report {
     /// Continues a sentence: `, because …`. Empty if the cause is unknown.
     because: String,
     by: Option<Actor>,
+    empties_trash: bool,
     nodes: Vec<Event>,
     changes: Changes,
     partitions: PartitionEvents,
 }
 
 impl Report {
-    pub fn new(Circumstances { cause, by }: Circumstances) -> Self {
+    pub fn new(
+        Circumstances {
+            cause,
+            by,
+            empties_trash,
+        }: Circumstances,
+    ) -> Self {
         let because = match (cause, &by) {
             (Some(cause), _) => format!(", because {cause}"),
             (None, Some(_)) => ", because a client requested it".into(),
@@ -42,6 +50,7 @@ impl Report {
         Self {
             because,
             by,
+            empties_trash,
             nodes: Vec::new(),
             changes: Changes::default(),
             partitions: PartitionEvents::default(),
@@ -51,7 +60,11 @@ impl Report {
     /// `before` is the metadata to which the record is about to be applied.
     pub fn add(&mut self, record: &MetadataRecord, before: &MetadataImage) {
         match record {
+            MetadataRecord::PartitionChange(change) if self.empties_trash => {
+                self.changes.add_emptied(change, before, &self.because);
+            }
             MetadataRecord::PartitionChange(change) => {
+                self.changes.add(record, before, &self.because);
                 // The steps of planned moves share a decision, but not their causes.
                 let planned = plans::because(change, before).filter(|_| self.because.is_empty());
                 self.partitions.add(change, before, planned);
@@ -81,7 +94,7 @@ impl Report {
             _ => {
                 self.nodes
                     .extend(nodes::event(record, before, &self.because));
-                self.changes.add(record, before);
+                self.changes.add(record, before, &self.because);
             }
         }
     }

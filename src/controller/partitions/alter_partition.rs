@@ -12,7 +12,7 @@
 //!
 //! A partition with the tagged field [`DELETED_BEFORE`] reports a
 //! deletion of records instead, and its ISR is ignored. With [`SOURCE_START`], the source of a mirror has
-//! deleted them.
+//! deleted them. With [`TRIMMED_BEFORE`], they go to the trash.
 
 use std::sync::Arc;
 
@@ -25,13 +25,15 @@ use kafka_protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 use super::leader_and_isr::TopicScope;
 use crate::Controller;
 use crate::decision::Decision;
+use crate::trash::trims::with_trim;
 use klamm_base::ErrorCode;
 use klamm_base::ids::BrokerId;
+use klamm_base::ids::TimestampMs;
 use klamm_base::metadata::{
     MetadataImage, MetadataRecord, PartitionChange, PartitionRegistration, Replicas,
 };
 use klamm_protocol::links::SOURCE_START;
-use klamm_protocol::repair::{DELETED_BEFORE, SUCCESSOR, tagged_offset};
+use klamm_protocol::repair::{DELETED_BEFORE, SUCCESSOR, TRIMMED_BEFORE, tagged_offset};
 
 /// Values of `LeaderRecoveryState` in requests and responses.
 const RECOVERED: i8 = 0;
@@ -61,6 +63,9 @@ impl Controller {
             )
         });
         let mut records = Vec::new();
+        let trash = self
+            .has_trash(draft)
+            .then_some((self.wall_ms, self.config.log_upkeep.trash_retention_ms));
         let mut topics = Vec::new();
         for asked in &request.topics {
             let topic = draft.topic_by_id(asked.topic_id);
@@ -76,6 +81,7 @@ impl Controller {
                             sender,
                             data,
                             &isr_with_epochs(data, version),
+                            trash,
                             &mut records,
                         ),
                     };
@@ -115,11 +121,13 @@ fn isr_with_epochs(data: &PartitionData, version: i16) -> Vec<BrokerState> {
     }
 }
 
+/// `trash` has the time and `log.trash.retention.ms`, if there is a trash.
 fn alter(
     scope: &TopicScope<'_>,
     sender: BrokerId,
     data: &PartitionData,
     members: &[BrokerState],
+    trash: Option<(TimestampMs, i64)>,
     records: &mut Vec<MetadataRecord>,
 ) -> Result<PartitionRegistration, ErrorCode> {
     let partition: &Arc<PartitionRegistration> = scope
@@ -127,9 +135,9 @@ fn alter(
         .partition(data.partition_index)
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let source_start = tagged_offset(&data.unknown_tagged_fields, SOURCE_START);
-    if let Some(offset) =
-        source_start.or(tagged_offset(&data.unknown_tagged_fields, DELETED_BEFORE))
-    {
+    let trimmed = tagged_offset(&data.unknown_tagged_fields, TRIMMED_BEFORE);
+    let deleted = tagged_offset(&data.unknown_tagged_fields, DELETED_BEFORE);
+    if let Some(offset) = source_start.or(deleted).or(trimmed) {
         // After a promotion, the offset could be above records of clients.
         if source_start.is_some() && scope.draft.active_mirror(&scope.topic.name).is_none() {
             return Err(ErrorCode::PolicyViolation);
@@ -137,13 +145,16 @@ fn alter(
         if sender != partition.leader || data.leader_epoch != partition.leader_epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
         }
-        if offset <= partition.deleted_before {
+        let trash = trash.filter(|_| trimmed.is_some());
+        if offset <= trash.map_or(partition.deleted_before, |_| partition.hidden_before()) {
             return Ok((**partition).clone());
         }
         let change = PartitionChange {
             topic_id: scope.topic.id,
             partition: data.partition_index,
-            deleted_before: Some(offset),
+            deleted_before: trash.is_none().then_some(offset),
+            trims: trash
+                .map(|(now, retention_ms)| with_trim(partition.trims(), offset, now, retention_ms)),
             // The log of a mirror begins again at this offset, so its followers need a new epoch.
             leader: source_start.map(|_| sender),
             ..PartitionChange::default()

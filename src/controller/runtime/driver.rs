@@ -287,6 +287,7 @@ impl Driver {
         let (mut now, wall_ms) = (self.clock.mono(), self.clock.wall_ms());
         let image = self.quorum.image();
         let (epoch, seq) = (image.claim_epoch(), image.last_seq() + 1);
+        controller.wall_ms = wall_ms;
         let mut round = Round::new(image);
         let mut space = None;
         while let Some(Submission { is_change, decide }) = submission {

@@ -44,6 +44,7 @@ use klamm_protocol::restores::{
     BeginRestoreRequest, BeginRestoreResponse, ReportRestoreRequest, ReportRestoreResponse,
 };
 use klamm_protocol::schema_ids::{KeepSchemaIdsRequest, KeepSchemaIdsResponse};
+use klamm_protocol::trash::{EmptyTrashRequest, EmptyTrashResponse};
 use klamm_protocol::voters::{AlterVoterRequest, AlterVoterResponse};
 
 /// Sends requests to the active controller. Cheap to clone.
@@ -370,6 +371,13 @@ impl ControllerHandle {
         &self,
         request: ReportRestoreRequest,
     ) -> BoxFuture<'_, Result<ReportRestoreResponse, ApiError>> {
+        Box::pin(async move { self.ask(request).await })
+    }
+
+    pub fn empty_trash(
+        &self,
+        request: EmptyTrashRequest,
+    ) -> BoxFuture<'_, Result<EmptyTrashResponse, ApiError>> {
         Box::pin(async move { self.ask(request).await })
     }
 

@@ -97,9 +97,14 @@ impl Round {
         for record in &records {
             controller.observe(record, &next, now);
         }
-        let cleared = controller.clear_outdated_elrs(&mut next, min_isr);
-        let atomic = atomic || !cleared.is_empty();
-        records.extend(cleared);
+        let mut consequences = controller.note_retention(&self.draft, &next, &records);
+        for record in &consequences {
+            let replayed = next.replay(record, &mut MetadataDelta::default());
+            replayed.expect("the record is about a topic of this image");
+        }
+        consequences.extend(controller.clear_outdated_elrs(&mut next, min_isr));
+        let atomic = atomic || !consequences.is_empty();
+        records.extend(consequences);
         self.draft = next;
         self.add(records, atomic);
         let reply = recording(controller, report.finish(), reply);

@@ -58,7 +58,7 @@ fn helps(record: &MetadataRecord) -> bool {
     matches!(
         record,
         RemoveTopic { .. }
-            | DeletedTopic { .. }
+            | Trash(_)
             | Config { .. }
             | RemoveAccessControlEntry { .. }
             | RemoveDelegationToken { .. }

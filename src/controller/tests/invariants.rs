@@ -400,7 +400,7 @@ fn check(step: &Step, before: &MetadataImage, after: &MetadataImage, elr_was_nev
         after.topics().partition_count(),
         after
             .topics()
-            .iter()
+            .iter_with_trash()
             .map(|t| t.partitions.len())
             .sum::<usize>()
     );

@@ -2,11 +2,9 @@
 //! is flexible; v5 adds error messages and THROTTLING_QUOTA_EXCEEDED (KIP-599); v6 adds topic ids
 //! (KIP-516).
 //!
-//! One record removes a topic with all its partitions. Brokers delete the logs when they apply it, or
-//! after their last upload (decision 0071).
+//! A topic goes to the trash, or is removed with all its partitions. To clients, both are the same.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
@@ -17,11 +15,9 @@ use crate::Controller;
 use crate::decision::{Decision, MAX_RECORDS_PER_USER_OP};
 use klamm_base::ApiError;
 use klamm_base::ErrorCode;
-use klamm_base::config::{Overrides, TopicConfig};
-use klamm_base::coordinator_topics;
 use klamm_base::ids::{TimestampMs, TopicId};
-use klamm_base::metadata::deleted_topics::{DeletedPartition, DeletedTopic};
-use klamm_base::metadata::{MetadataImage, MetadataRecord, ResourceType, TopicImage};
+
+use klamm_base::metadata::MetadataImage;
 
 impl Controller {
     /// `version`, the API version of the request, decides the error code when deletion is disabled.
@@ -43,78 +39,29 @@ impl Controller {
         }
         let mut deletion = Deletion {
             draft,
-            records: Vec::new(),
             results: Vec::new(),
             chosen: BTreeSet::new(),
         };
         deletion.run(request);
         let Deletion {
-            mut records,
-            results,
-            chosen,
-            ..
+            results, chosen, ..
         } = deletion;
-        if records.len() > MAX_RECORDS_PER_USER_OP {
+        if chosen.len() > MAX_RECORDS_PER_USER_OP {
             return Err(ApiError::too_many_records());
         }
-        let topics = chosen.iter().filter_map(|id| draft.topic_by_id(*id));
-        records.extend(topics.filter_map(|topic| self.keep_for_restore(draft, topic, now)));
+        let topics = chosen
+            .iter()
+            .filter_map(|id| Some(&**draft.topic_by_id(*id)?));
+        let records = self.discard(draft, &Vec::from_iter(topics), now);
         Ok(Decision::atomic(
             records,
             DeleteTopicsResponse::default().with_responses(results),
         ))
     }
-
-    /// The record that follows RemoveTopic, and has the leaders upload the topic to its end. `None` if the topic
-    /// gets no backup.
-    pub(super) fn keep_for_restore(
-        &self,
-        draft: &MetadataImage,
-        topic: &TopicImage,
-        now: TimestampMs,
-    ) -> Option<MetadataRecord> {
-        if draft.own_claim().is_none() || !draft.bucket().has_room_for_deletion() {
-            return None;
-        }
-        // A restore that was given up must not hide its original.
-        if draft.is_being_restored(topic.id) || coordinator_topics::content(&topic.name).is_some() {
-            return None;
-        }
-        let own = draft.configs().get(ResourceType::Topic, &topic.name).iter();
-        let configs: Overrides = own
-            .map(|(key, value)| (key.to_string(), value.to_string()))
-            .collect();
-        if !TopicConfig::resolve(&self.settings, &configs).is_uploaded() {
-            return None;
-        }
-        let partitions = topic.partitions.iter().map(|partition| {
-            let manifest = partition
-                .uploads()
-                .and_then(|uploads| uploads.manifest.as_ref());
-            DeletedPartition {
-                leader_epoch: partition.leader_epoch,
-                bytes: manifest.map_or(0, |manifest| manifest.bytes),
-                is_whole: false,
-            }
-        });
-        let deleted = DeletedTopic {
-            name: topic.name.clone(),
-            deleted_ms: now,
-            replicas: topic.replication_factor() as i16,
-            replica_goal: draft.goal_of_copy(topic),
-            configs,
-            partitions: partitions.collect(),
-        };
-        Some(MetadataRecord::DeletedTopic {
-            topic_id: topic.id,
-            topic: Some(Arc::new(deleted)),
-        })
-    }
 }
 
 struct Deletion<'a> {
     draft: &'a MetadataImage,
-    records: Vec<MetadataRecord>,
     results: Vec<DeletableTopicResult>,
     chosen: BTreeSet<TopicId>,
 }
@@ -158,7 +105,7 @@ impl Deletion<'_> {
             self.answer(None, *id, invalid("Duplicate topic id."));
         }
         for id in ids.into_iter().filter(|id| !duplicate_ids.contains(id)) {
-            match self.draft.topic_by_id(id) {
+            match self.draft.live_topic(id) {
                 Some(topic) => self.delete(Some(TopicName(topic.name.to_string().into())), id),
                 None => {
                     let unknown = ApiError::new(
@@ -207,17 +154,11 @@ impl Deletion<'_> {
             return self.answer(name.as_ref(), id, Err(error));
         }
         self.chosen.insert(id);
-        self.records
-            .push(MetadataRecord::RemoveTopic { topic_id: id });
         self.answer(name.as_ref(), id, Ok(()));
     }
 
-    /// Cancels the deletion of topics that the request lists by name and by id, and removes their
-    /// results from the first `by_id` ones.
+    /// Removes the topics that the request lists by name and by id from the first `by_id` results.
     fn cancel(&mut self, ids: &BTreeSet<TopicId>, by_id: usize) {
-        self.records.retain(
-            |r| !matches!(r, MetadataRecord::RemoveTopic { topic_id } if ids.contains(topic_id)),
-        );
         self.results
             .extract_if(..by_id, |r| ids.contains(&r.topic_id))
             .for_each(drop);

@@ -1,12 +1,14 @@
 //! The settings of the broker that the group coordinator uses.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use klamm_base::config::def::group::{GroupCoordinatorConfig, MigrationPolicy};
 use klamm_base::config::def::share::ShareConfig;
 use klamm_base::config::def::streams::StreamsConfig;
 use klamm_base::config::{BrokerConfig, Settings};
 use klamm_base::ids::TopicId;
+use klamm_base::metadata::MetadataImage;
 
 /// The session timeouts apply only to the first session after a shard has moved. Heartbeats bring
 /// the session timeout of their group.
@@ -20,6 +22,8 @@ pub struct GroupConfig {
     pub member_metadata_max: usize,
     /// The former ids of topics that a link has copied again. Their offsets still count.
     pub replaced_topics: HashSet<TopicId>,
+    /// As of the last change of a name. It may lack newer topics.
+    pub metadata: Arc<MetadataImage>,
 }
 
 impl GroupConfig {
@@ -30,6 +34,7 @@ impl GroupConfig {
             streams: config.streams.clone(),
             member_metadata_max: config.log.message_max_bytes.max(0) as usize,
             replaced_topics: HashSet::new(),
+            metadata: Arc::default(),
         }
     }
 

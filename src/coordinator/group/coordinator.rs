@@ -41,7 +41,6 @@ use super::shard::commit::{refuse_commit, refuse_transactional_commit};
 use super::shard::describe::describe_error;
 use super::shard::fetch::group_error;
 use crate::log::CoordinatorLog;
-use crate::positions::RemovedPositions;
 use crate::shard::EndOfTransaction;
 use crate::shards::{Later, Shards, now};
 use klamm_base::cluster_clock::ClusterClock;
@@ -124,9 +123,9 @@ impl GroupCoordinator {
     }
 
     /// Deletes the offsets of deleted topics. Each broker does so for its own shards.
-    pub fn on_topics_deleted(&self, topics: Vec<DeletedTopic>) -> Later<RemovedPositions> {
+    pub fn on_topics_deleted(&self, topics: Vec<DeletedTopic>) {
         self.shards
-            .notify_all_and_collect(GroupRequest::TopicsDeleted(topics.into()))
+            .notify_all(&GroupRequest::TopicsDeleted(topics.into()));
     }
 
     /// Makes the subscribers of a topic join again. Each broker does so for its own shards.
@@ -407,7 +406,7 @@ impl GroupCoordinator {
         Box::pin(async move {
             let mut census = Census::default();
             for (shard, answer) in answers.await {
-                let Some(mut answer) = answer else {
+                let Some(mut answer) = answer.filter(|it| !it.is_incomplete) else {
                     census.is_incomplete = true;
                     continue;
                 };

@@ -131,6 +131,12 @@ impl Offsets {
         self.starts.get(group).map_or(&[], Vec::as_slice)
     }
 
+    /// Each start with its group and topic.
+    pub fn all_starts(&self) -> impl Iterator<Item = (&StrBytes, &StrBytes, &TopicStart)> {
+        let groups = self.starts.iter();
+        groups.flat_map(|(group, starts)| starts.iter().map(move |(topic, it)| (group, topic, it)))
+    }
+
     /// `None` if the start is that of another topic with this name.
     pub fn start(&self, group: &StrBytes, topic: &StrBytes, id: Uuid) -> Option<&TopicStart> {
         let starts = self.starts(group);

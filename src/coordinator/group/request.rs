@@ -197,7 +197,7 @@ pub enum GroupRequest {
     /// The end marker of a transaction for this partition (WriteTxnMarkers).
     EndTransaction(EndOfTransaction),
     TopicsDeleted(Arc<[DeletedTopic]>),
-    /// The topic with this name is being restored from the backup.
+    /// The topic with this name is being restored.
     RestoreBegan(StrBytes),
     Reconfigure(Arc<GroupConfig>),
 }
@@ -226,7 +226,6 @@ responses! {
         StreamsGroup(Result<Box<StreamsGroup>, ApiError>),
         StateChange(Result<StateChange, ApiError>),
         StateChanged(Result<(), ApiError>),
-        Removed(crate::positions::RemovedPositions),
         Done(()),
     }
 }

@@ -14,6 +14,8 @@ pub enum Timer {
     Join(StrBytes),
     /// Members must have requested their assignment.
     Sync(StrBytes),
+    /// Offsets must follow their topics into the trash or out of it.
+    Names,
     /// Offsets or groups may have expired.
     Expiry,
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::batches::{below, combine, complete_count};
 use super::queue::{self, open_of};
 use super::record::{Record, ShareKey, Snapshot, Update};
-use crate::positions::{GroupPosition, RemovedPositions};
+use crate::positions::GroupPosition;
 use crate::shard::{
     At, Effects, Position, RequestId, Shard, TransactionResult, Undecodable, Write, responses,
 };
@@ -39,7 +39,7 @@ pub enum ShareRequest {
 responses! {
     ShareResponse {
         State(Result<PartitionState, ErrorCode>),
-        Removed(RemovedPositions),
+        Done(()),
     }
 }
 
@@ -384,14 +384,7 @@ impl Shard for ShareShard {
                     .keys()
                     .filter(|key| topics.contains(&key.topic_id));
                 records.extend(gone.flat_map(tombstones));
-                let starts = self
-                    .start_offsets()
-                    .filter(|(key, _)| topics.contains(&key.topic_id));
-                ShareResponse::Removed(
-                    starts
-                        .map(|(key, offset)| (key.topic_id, key.position(offset)))
-                        .collect(),
-                )
+                ShareResponse::Done(())
             }
         };
         Effects {

@@ -79,14 +79,4 @@ impl TransactionShard {
         };
         (0..open.len()).filter(is_known).collect()
     }
-
-    pub(super) fn producers_in(&self, topic: &str) -> Vec<ProducerId> {
-        let active = self.transactions.values().filter(|it| !it.state.is_idle());
-        let involved = active.filter(|it| {
-            it.partitions
-                .iter()
-                .any(|partition| *partition.topic == *topic)
-        });
-        involved.map(|it| it.producer_id).collect()
-    }
 }

@@ -168,11 +168,6 @@ impl TransactionCoordinator {
         Box::pin(async move { join_all(answers).await.into_iter().flatten().collect() })
     }
 
-    /// The producers with an unfinished transaction in a topic. Fails while shards are loading.
-    pub fn producers_in(&self, topic: Arc<str>) -> Later<Result<Vec<ProducerId>, ErrorCode>> {
-        self.shards.ask_all(&TransactionRequest::ProducersIn(topic))
-    }
-
     /// Holds new commits for at most `limit`. Returns the shards whose earlier commits have got all their
     /// markers, each with the end of its log.
     pub fn hold_commits(&self, cut: i64, limit: Duration) -> Later<Vec<(i32, Offset)>> {

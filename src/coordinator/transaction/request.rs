@@ -167,8 +167,6 @@ pub enum TransactionRequest {
     Compare(SeenEpoch),
     /// Which of these transactions, each open in a partition, get a marker from this shard.
     WillEnd(Arc<[(ProducerId, TopicPartition)]>),
-    /// The producers whose transactions include a partition of this topic, and have not ended.
-    ProducersIn(Arc<str>),
     /// Decides no commit for at most `limit`, while a restore point is cut.
     Hold {
         cut: i64,
@@ -210,7 +208,6 @@ responses! {
         Described(Vec<Described>),
         Listed(Vec<Listed>),
         Known(Vec<usize>),
-        Producers(Vec<ProducerId>),
         Held(Option<Offset>),
         Done(()),
     }

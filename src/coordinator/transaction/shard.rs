@@ -278,7 +278,6 @@ impl Shard for TransactionShard {
             TransactionRequest::Verify(_)
                 | TransactionRequest::TakeWork { .. }
                 | TransactionRequest::WillEnd(_)
-                | TransactionRequest::ProducersIn(_)
                 | TransactionRequest::Hold { .. }
                 | TransactionRequest::Release { .. }
                 | TransactionRequest::Describe(_)
@@ -306,9 +305,6 @@ impl Shard for TransactionShard {
             TransactionRequest::InitIfCompared(request) => self.init_if_compared(at, id, &request),
             TransactionRequest::Compare(seen) => self.compare_epoch(at, id, &seen),
             TransactionRequest::WillEnd(open) => Effects::reply(id, self.will_end(&open).into()),
-            TransactionRequest::ProducersIn(topic) => {
-                Effects::reply(id, self.producers_in(&topic).into())
-            }
             TransactionRequest::Describe(ids) => Effects::reply(id, self.describe(&ids).into()),
             TransactionRequest::List(filter) => Effects::reply(id, self.list(at, &filter).into()),
             TransactionRequest::Reconfigure(config) => {

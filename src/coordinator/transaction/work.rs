@@ -15,6 +15,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::metadata::TransactionMetadata;
 use crate::shard::{EndOfTransaction, Producer, RequestId};
+use klamm_base::ids::TimestampMs;
 use klamm_base::ids::{Offset, TopicPartition};
 
 /// The markers of one transaction.
@@ -26,6 +27,7 @@ pub struct Markers {
     pub end: EndOfTransaction,
     /// Empty for an abort without partitions.
     pub partitions: BTreeSet<TopicPartition>,
+    pub began_ms: TimestampMs,
 }
 
 /// Reports that all markers of a transaction are written.
@@ -75,6 +77,7 @@ impl Markers {
             decision,
             end,
             partitions: metadata.partitions.clone(),
+            began_ms: metadata.start_timestamp,
         })
     }
 

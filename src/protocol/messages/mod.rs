@@ -20,6 +20,7 @@ use super::links;
 use super::peer;
 use super::restores::{self, RestoreTopicRequest};
 use super::shape;
+use super::trash::{self, EraseRequest};
 
 /// Decodes the body of a received request, without its header. Records and strings are slices of
 /// the frame.
@@ -43,6 +44,9 @@ fn check_sizes(key: i16, version: i16, body: &Bytes) -> Result<(), CodecError> {
     }
     if key == RestoreTopicRequest::KEY && body.len() > restores::MAX_REQUEST_BYTES {
         return Err(refused("a request to restore a topic is too large"));
+    }
+    if key == EraseRequest::KEY && body.len() > trash::MAX_REQUEST_BYTES {
+        return Err(refused("a request to erase records is too large"));
     }
     Ok(())
 }

@@ -139,11 +139,17 @@ impl ReplicaManager {
             id: topic.id,
             name: topic.name.clone(),
             internal,
+            is_in_trash: topic.is_in_trash(),
             config: ArcSwap::new(config.clone()),
             partitions: RwLock::default(),
-            metrics: self.metrics.topics.open(&topic.name),
+            metrics: match topic.is_in_trash() {
+                true => Arc::default(),
+                false => self.metrics.topics.open(&topic.name),
+            },
         });
-        hosted.by_name.insert(topic.name.clone(), new.clone());
+        if !new.is_in_trash {
+            hosted.by_name.insert(topic.name.clone(), new.clone());
+        }
         hosted.by_id.insert(topic.id, new.clone());
         Some(new)
     }

@@ -1,14 +1,13 @@
 //! Deletes the logs of partitions that this broker no longer hosts.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use tracing::{info, warn};
 
 use super::{HostedTopic, ReplicaManager};
-use crate::partition::{ClosedPartition, Partition};
+use crate::partition::Partition;
 use klamm_base::ids::{TimestampMs, TopicId, TopicPartition};
-use klamm_base::metadata::deleted_topics::DeletedTopic;
 use klamm_storage::Log;
 
 impl ReplicaManager {
@@ -22,43 +21,11 @@ impl ReplicaManager {
             partitions.map(move |partition| (partition, delay_ms))
         });
         self.delete_logs_of(partitions, now);
+        if !self.unrenamed.lock().is_empty() {
+            self.unrenamed.lock().retain(|(id, _)| !ids.contains(id));
+            self.delete_found_topics(|id| ids.contains(&id), now);
+        }
         topics.len()
-    }
-
-    /// Takes the partitions that this broker has led out of topics that are about to be [deleted](Self::delete).
-    /// Their names are free afterwards.
-    pub fn close_deleted(
-        &self,
-        topics: &[(TopicId, Arc<DeletedTopic>)],
-        now: TimestampMs,
-    ) -> Vec<ClosedPartition> {
-        if self.hosted.read().closed {
-            return Vec::new();
-        }
-        let (mut logs, mut led) = (Vec::new(), HashMap::new());
-        for (id, deleted) in topics {
-            let hosted = self.topic_by_id(*id).map(|topic| topic.partitions());
-            for (partition, last) in hosted.into_iter().flatten().zip(&deleted.partitions) {
-                if let Some(partition) = partition
-                    && let Some(log) = partition.take_led_log(last.leader_epoch)
-                {
-                    logs.push(log);
-                    led.insert(partition.name().clone(), (partition, last.leader_epoch));
-                }
-            }
-        }
-        if logs.is_empty() {
-            return Vec::new();
-        }
-        let (retired, failures) = self.logs.retire_logs(logs, now);
-        for (partition, error) in failures {
-            warn!(%partition, %error, "cannot delete the files of a partition, or upload its last records");
-        }
-        let closed = retired.into_iter().map(|log| {
-            let (hosted, leader_epoch) = &led[log.partition()];
-            ClosedPartition::new(hosted, log, self.broker_id, *leader_epoch, now)
-        });
-        closed.collect()
     }
 
     /// Like [`Self::delete`], but sets the records aside. That includes logs that were found at the start.
@@ -91,7 +58,7 @@ impl ReplicaManager {
         self.delete_logs(saved, now);
     }
 
-    fn stop_hosting(&self, id: TopicId) -> Option<Arc<HostedTopic>> {
+    pub(super) fn stop_hosting(&self, id: TopicId) -> Option<Arc<HostedTopic>> {
         let mut hosted = self.hosted.write();
         if hosted.closed {
             return None;

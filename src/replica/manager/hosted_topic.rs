@@ -16,6 +16,7 @@ pub struct HostedTopic {
     pub(super) id: TopicId,
     pub(super) name: Arc<str>,
     pub(super) internal: bool,
+    pub(super) is_in_trash: bool,
     pub(super) config: ArcSwap<TopicConfig>,
     /// By number; `None` if this broker has no replica of the partition.
     pub(super) partitions: RwLock<Vec<Option<Arc<Partition>>>>,
@@ -38,6 +39,10 @@ impl HostedTopic {
     /// Whether only coordinators write to the topic.
     pub fn is_internal(&self) -> bool {
         self.internal
+    }
+
+    pub fn is_in_trash(&self) -> bool {
+        self.is_in_trash
     }
 
     pub fn config(&self) -> Guard<Arc<TopicConfig>> {

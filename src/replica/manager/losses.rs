@@ -73,9 +73,10 @@ impl ReplicaManager {
         if epochs.is_none_or(|(stored, served)| stored >= served) {
             return;
         }
-        for topic in image.topics().iter() {
+        for topic in image.topics().iter_by_id() {
             let only_here = topic.iter().filter(|(_, it)| it.replicas[..] == [own.id]);
-            for partition in only_here.filter_map(|(number, _)| self.partition(&topic.name, number))
+            for partition in
+                only_here.filter_map(|(number, _)| self.topic_by_id(topic.id)?.partition(number))
             {
                 if let Some(end_offset) = partition.with_log(|log| log.log_end_offset()) {
                     self.note_loss(partition.name(), end_offset, now);

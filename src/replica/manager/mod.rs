@@ -13,6 +13,7 @@ mod hosted_topic;
 mod losses;
 mod opening;
 mod progress;
+mod renaming;
 mod reports;
 mod stopping;
 #[cfg(test)]
@@ -39,6 +40,7 @@ use klamm_base::ErrorCode;
 use klamm_base::hash;
 use klamm_base::ids::{BrokerId, Offset, TopicId, TopicPartition};
 use klamm_base::metrics::Metrics;
+use klamm_base::topic_name::id_in_trash_name;
 use klamm_storage::{Log, LogManager};
 
 #[derive(Default)]
@@ -65,6 +67,8 @@ pub struct ReplicaManager {
     hosted: RwLock<Hosted>,
     /// Logs found at the start that do not belong to a topic of the metadata yet.
     found: Mutex<HashMap<TopicPartition, Log>>,
+    /// The partitions whose logs are among those, because they could not be renamed.
+    unrenamed: Mutex<HashSet<(TopicId, i32)>>,
     /// Topics with partitions that have no log for lack of space or file descriptors.
     unhosted: Mutex<BTreeSet<TopicId>>,
     /// Stored separately, because every Metadata response needs this set and it is usually empty.
@@ -97,6 +101,7 @@ impl ReplicaManager {
             metrics,
             hosted: RwLock::default(),
             found: Mutex::new(found),
+            unrenamed: Mutex::default(),
             unhosted: Mutex::default(),
             offline: Mutex::default(),
             leaderless: Mutex::default(),
@@ -106,12 +111,27 @@ impl ReplicaManager {
         }
     }
 
+    /// Finds no topic in the trash.
     pub fn topic(&self, name: &str) -> Option<Arc<HostedTopic>> {
         self.hosted.read().by_name.get(name).cloned()
     }
 
     pub fn topic_by_id(&self, id: TopicId) -> Option<Arc<HostedTopic>> {
         self.hosted.read().by_id.get(&id).cloned()
+    }
+
+    /// For an id that a client has sent.
+    pub fn live_topic(&self, id: TopicId) -> Option<Arc<HostedTopic>> {
+        self.topic_by_id(id).filter(|topic| !topic.is_in_trash)
+    }
+
+    /// For a name that this broker has used itself. It may be a trash name.
+    pub fn any_partition(&self, name: &TopicPartition) -> Option<Arc<Partition>> {
+        let topic = match id_in_trash_name(&name.topic) {
+            Some(id) => self.topic_by_id(id),
+            None => self.topic(&name.topic),
+        };
+        topic?.partition(name.partition)
     }
 
     /// See [`ReadUploaded`].
@@ -207,7 +227,7 @@ impl ReplicaManager {
             warn!(partition = %log.partition(), path = %log.dir().display(), "no topic exists for this log; it is kept unchanged");
         }
         for (name, unopened) in self.logs.unopened_logs() {
-            if self.partition(&name.topic, name.partition).is_none() {
+            if self.any_partition(&name).is_none() {
                 warn!(partition = %name, path = %unopened.dir().display(), "no topic exists for this log, which cannot be opened; it is kept unchanged");
             }
         }

@@ -43,6 +43,16 @@ impl ReplicaManager {
         is_new: bool,
         now: TimestampMs,
     ) -> Result<Log, NoLog> {
+        if self.offline.lock().contains(&(id, name.partition)) {
+            // The topic was renamed.
+            return Err(NoLog::Unopened);
+        }
+        if self.awaits_rename(id, name) {
+            return Err(NoLog::Failed(LogError::Refused {
+                path: name.to_string().into(),
+                source: std::io::Error::other("a log has not been renamed yet"),
+            }));
+        }
         let mut unclaimed = self.found.lock();
         if unclaimed.len() < unclaimed.capacity() / 4 {
             // At the start, the table has room for every log.

@@ -5,7 +5,6 @@
 //! woken after the lock is released; the lock is never held across an await.
 
 mod append;
-mod closed;
 mod durability;
 mod follow;
 mod followers;
@@ -23,6 +22,7 @@ mod replicate;
 mod report;
 mod role;
 mod state;
+mod trash;
 mod unread;
 mod upkeep;
 mod uploads;
@@ -33,13 +33,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 pub use self::append::PartitionAppend;
-pub use self::closed::ClosedPartition;
 pub(crate) use self::durability::commits_from_disk;
 pub use self::follow::{FetchPosition, FetchedRecords, FollowError};
 use self::lock::PartitionLock;
 use self::marked::MarkedFollowers;
 pub use self::mirror::{MirrorError, MirrorOffsets, check_producer_id};
-pub use self::offsets::{Deletion, Found, ListOffset, OffsetQuestion};
+pub use self::offsets::{Deletion, Found, ListOffset, NewStart, OffsetQuestion};
 pub use self::read::{PartitionRead, ReadRequest};
 pub use self::replicate::{Backlog, FollowerFetch, FollowerRead, IsrRequest, Restriction};
 pub use self::report::LeaderlessLog;
@@ -160,7 +159,7 @@ impl Partition {
     ) -> Option<PartitionGauges<'_>> {
         let state = self.state.lock();
         let log = state.log.as_ref().map(|log| log.shared());
-        let start = state.log.as_ref().map_or(0, Log::partition_start);
+        let start = state.log.as_ref().map_or(0, Log::visible_start);
         if log.is_none() && !matches!(state.role, Role::Offline) {
             return None;
         }
@@ -213,9 +212,10 @@ impl Partition {
         let flush_on_ack =
             commits_from_disk(config) || durability::keeps_last_copy(broker_id, registration);
         log.set_config(config.clone());
-        let start = log.partition_start();
+        let start = log.visible_start();
+        log.set_trash(registration);
         log.set_uploads(registration.uploads(), registration.deleted_before);
-        let has_new_start = log.partition_start() != start || registration.deleted_before > start;
+        let has_new_start = log.visible_start() != start || registration.hidden_before() > start;
         log.set_replicated(registration.replicas.len() > 1);
         log.set_catching_up(false);
         log.set_flush_on_ack(flush_on_ack);
@@ -236,7 +236,7 @@ impl Partition {
                     && uploads::continue_after_uploads(log, registration, now)));
         let mut is_same_lead = false;
         state.role = if leads {
-            offsets::apply_deletion(log, registration.deleted_before);
+            offsets::apply_deletion(log, registration);
             // A leader records the start offset of its epoch before it serves (KIP-101), so that
             // followers can find where they diverge.
             let end = log.log_end_offset();

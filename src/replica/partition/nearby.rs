@@ -35,6 +35,7 @@ impl Partition {
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let (id, offset) = ((self.topic_id, self.name.partition), request.offset);
         if divergence(log, request) == Ok(None)
+            && offset >= log.hidden_before()
             && let Some(followers) = &leadership.followers
             && let Some(follower) = route.choose(id, offset, followers.tracker.in_sync_with(offset))
         {

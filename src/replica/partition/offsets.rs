@@ -10,6 +10,7 @@ use super::state::raise;
 use crate::isolation::Isolation;
 use klamm_base::ErrorCode;
 use klamm_base::ids::{LeaderEpoch, Offset, ProducerId, TimestampMs};
+use klamm_base::metadata::PartitionRegistration;
 pub use klamm_storage::TimestampAndOffset as Found;
 use klamm_storage::leader_epochs::EpochEnd;
 use klamm_storage::producer_state::ProducerStateEntry;
@@ -41,6 +42,14 @@ pub enum OffsetQuestion {
     AtOrAfter(TimestampMs),
 }
 
+/// A deletion of records for the metadata. Of two for a partition, the larger one counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NewStart {
+    pub leader_epoch: LeaderEpoch,
+    pub offset: Offset,
+    pub is_for_trash: bool,
+}
+
 /// Records that the leader has deleted, and what must happen before that is acknowledged.
 pub struct Deletion {
     /// The new log start offset (`deleteRecordsOnLeader`).
@@ -49,13 +58,20 @@ pub struct Deletion {
     pub count: i64,
     /// Must sync the log start offset ([`klamm_storage::LogManager::sync_log_start_offsets`]).
     pub directory: Arc<LogDirectory>,
-    /// The leader epoch and the offset to record in the metadata; `None` without other replicas and uploads.
-    pub for_metadata: Option<(LeaderEpoch, Offset)>,
+    /// `None` without other replicas, uploads and trash.
+    pub for_metadata: Option<NewStart>,
 }
 
 /// Deletes the records whose deletion an earlier leader has acknowledged. This replica may have been
 /// away then, or may have lost its log start offset in a crash.
-pub(super) fn apply_deletion(log: &mut Log, deleted_before: Offset) {
+pub(super) fn apply_deletion(log: &mut Log, registration: &PartitionRegistration) {
+    let (mut deleted_before, hidden_before) =
+        (registration.deleted_before, registration.hidden_before());
+    if hidden_before > log.log_end_offset() {
+        deleted_before = hidden_before;
+    } else {
+        log.maybe_increment_high_watermark(hidden_before);
+    }
     if deleted_before <= log.log_start_offset() {
         return;
     }
@@ -101,14 +117,16 @@ impl Partition {
                 leader_epoch,
                 ..log.latest_offset(bound)
             })),
-            OffsetQuestion::Earliest => Ok(Some(at(log.partition_start()))),
-            OffsetQuestion::EarliestLocal => Ok(Some(at(log.log_start_offset()))),
+            OffsetQuestion::Earliest => Ok(Some(at(log.visible_start()))),
+            OffsetQuestion::EarliestLocal => {
+                Ok(Some(at(log.log_start_offset().max(log.hidden_before()))))
+            }
             OffsetQuestion::LastUploaded => Ok(uploaded.map(|manifest| Found {
                 leader_epoch: manifest.end_epoch,
                 ..at(manifest.end - 1)
             })),
             OffsetQuestion::NextUpload => {
-                Ok(uploaded.map(|manifest| at(manifest.end.max(log.partition_start()))))
+                Ok(uploaded.map(|manifest| at(manifest.end.max(log.visible_start()))))
             }
             OffsetQuestion::AtOrAfter(_) | OffsetQuestion::MaxTimestamp => {
                 let search = log.search_timestamps();
@@ -143,8 +161,9 @@ impl Partition {
             .last_offset_for_leader_epoch(epoch))
     }
 
-    /// Deletes all records before `offset`; −1 means the high watermark.
-    pub fn delete_records(&self, offset: Offset) -> Result<Deletion, ErrorCode> {
+    /// Deletes all records before `offset`; −1 means the high watermark. Records `for_trash` are only hidden, when the
+    /// metadata says so.
+    pub fn delete_records(&self, offset: Offset, for_trash: bool) -> Result<Deletion, ErrorCode> {
         let mut state = self.state.lock();
         let leadership = state.role.leadership()?;
         let (leader_epoch, has_others) = (leadership.leader_epoch, leadership.followers.is_some());
@@ -165,20 +184,27 @@ impl Partition {
         if offset < 0 {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        let is_in_metadata = log.deletes_in_metadata();
+        let is_in_metadata = for_trash || log.deletes_in_metadata();
         if offset > log.high_watermark() {
             return Err(ErrorCode::OffsetOutOfRange);
         }
-        let count = (offset - log.partition_start()).max(0);
+        let count = (offset - log.visible_start()).max(0);
         if !is_in_metadata {
             log.maybe_increment_log_start_offset(offset)
                 .map_err(|e| e.code())?;
         }
+        if for_trash && log.durable_end() < offset {
+            log.request_flush();
+        }
         let deleted = Deletion {
-            log_start: log.partition_start().max(offset),
+            log_start: log.visible_start().max(offset),
             count,
             directory: log.directory().clone(),
-            for_metadata: (has_others || is_in_metadata).then_some((leader_epoch, offset)),
+            for_metadata: (has_others || is_in_metadata).then_some(NewStart {
+                leader_epoch,
+                offset,
+                is_for_trash: for_trash,
+            }),
         };
         // Followers delete the same records.
         let signals = state.advance();

@@ -157,6 +157,9 @@ impl Partition {
             // Consumers try again, and never take a part of the copy for the whole.
             return Err(ErrorCode::ReplicaNotAvailable);
         }
+        if request.offset < log.hidden_before() {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
         if let Some(range) = self.uploaded_from(log, request.offset) {
             let mut read = self.start_read(log, None);
             let has_room = request.max_bytes > 0 || request.at_least_one_batch;
@@ -203,7 +206,7 @@ impl Partition {
             partition: self.clone(),
             high_watermark: log.high_watermark(),
             last_stable_offset: log.last_stable_offset(),
-            log_start_offset: log.partition_start(),
+            log_start_offset: log.visible_start(),
             diverging,
             purged_to: None,
             is_exempt: false,

@@ -302,10 +302,12 @@ impl Partition {
         let leadership = state.role.leadership()?;
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         let own = log.partition_start();
-        Ok(match &leadership.followers {
+        let stored = match &leadership.followers {
             None => own,
             Some(followers) => followers.tracker.low_watermark(own, counts),
-        })
+        };
+        // All replicas learn from the metadata which records are in the trash.
+        Ok(stored.max(log.hidden_before()))
     }
 
     /// Raises the signal once, when the low watermark may have changed or this broker no longer

@@ -53,7 +53,7 @@ impl Partition {
             && now - log.arrival_before(0) < config.retention_ms / 2;
         Some(LogFacts {
             partition: self.name.partition,
-            start_offset: log.partition_start(),
+            start_offset: log.visible_start(),
             high_watermark: log.high_watermark(),
             last_stable_offset: log.last_stable_offset(),
             open_producer_id: open.unwrap_or(-1),

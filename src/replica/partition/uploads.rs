@@ -10,6 +10,7 @@ use bytes::Bytes;
 use tracing::{error, warn};
 
 use super::Partition;
+use super::offsets::NewStart;
 use super::role::Leadership;
 use crate::uploaded::UploadedRange;
 use klamm_base::ErrorCode;
@@ -129,13 +130,13 @@ impl Partition {
             if has_bug(Bug::ShareSkipsUploads) {
                 return log.log_start_offset()..log.high_watermark();
             }
-            log.partition_start()..log.high_watermark()
+            log.visible_start()..log.high_watermark()
         })
     }
 
     /// The records that are only in the bucket; `None` if there are none.
     pub fn only_uploaded(&self) -> Option<UploadedRange> {
-        self.with_log(|log| self.uploaded_from(log, log.partition_start()))
+        self.with_log(|log| self.uploaded_from(log, log.visible_start()))
             .flatten()
     }
 
@@ -163,20 +164,25 @@ impl Partition {
         })
     }
 
-    /// The leader epoch, and the offset that this leader should commit as `deleted_before`.
-    pub fn expired_before(&self, now: TimestampMs) -> Option<(LeaderEpoch, Offset)> {
+    /// The deletion that this leader should commit.
+    pub fn expired_before(&self, now: TimestampMs) -> Option<NewStart> {
         let state = self.state.lock();
         let leader_epoch = state.role.leadership().ok()?.leader_epoch;
-        let log = state.log.as_ref().filter(|log| log.deletes_in_metadata())?;
+        let log = state.log.as_ref()?;
         let expired = if log.config().active_mirror().is_some() {
-            Some(state.source_start).filter(|start| *start > log.partition_start())
+            Some(state.source_start)
+                .filter(|start| log.deletes_in_metadata() && *start > log.partition_start())
         } else {
             log.expired_before(now).unwrap_or_else(|error| {
                 warn!(partition = %self.name, %error, "cannot find the expired segments; retrying later");
                 None
             })
         };
-        Some((leader_epoch, expired?))
+        Some(NewStart {
+            leader_epoch,
+            offset: expired?,
+            is_for_trash: log.config().trash.keeps_expired && log.applies_retention(),
+        })
     }
 
     /// `None` unless this broker leads. May wait for the disk.

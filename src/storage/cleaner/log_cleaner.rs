@@ -258,7 +258,7 @@ impl LogCleaner {
         let (mut max_dirty_ratio, mut max_compaction_delay_ms): (f64, i64) = (0.0, 0);
         for owner in owners {
             let view = with_log(&**owner, |log| {
-                log.config().cleanup_compact.then(|| log.cleaner_view())
+                log.config().allows_compaction().then(|| log.cleaner_view())
             })
             .flatten();
             let Some(view) = view.filter(|view| view.shared.check_online().is_ok()) else {
@@ -443,7 +443,7 @@ impl LogCleaner {
                     .in_progress
                     .contains(&ThisLog(log.shared().clone()))
             };
-            !self.is_stopped() && log.config().cleanup_compact && !is_being_cleaned()
+            !self.is_stopped() && log.config().allows_compaction() && !is_being_cleaned()
         };
         owners
             .iter()

@@ -29,6 +29,13 @@ const OF_A_LOG: [&str; 6] = [
     offsets::DELETE_HORIZON,
 ];
 
+/// Without these, a start would bring back deleted records, and take the gaps of a compacted log for damage.
+const IRREPLACEABLE: [&str; 3] = [
+    offsets::LOG_START,
+    offsets::CLEANER,
+    offsets::DELETE_HORIZON,
+];
+
 pub(super) struct Checkpoints {
     /// The contents of each file; `None` if it was neither read nor written. A file's lock is held
     /// while the file is written and synced, so each has its own. DeleteRecords syncs log start
@@ -148,6 +155,60 @@ impl LogDirectory {
                 self.write(name, &left)?;
                 *offsets = left;
             }
+        }
+        Ok(())
+    }
+
+    /// Before logs are renamed: stores their irreplaceable values under the new names, too, and
+    /// [keeps](Self::keep_checkpoints_of) them.
+    pub(crate) fn copy_checkpoints(
+        &self,
+        names: &[(TopicPartition, TopicPartition)],
+    ) -> Result<(), FileError> {
+        names
+            .iter()
+            .for_each(|(_, to)| self.keep_checkpoints_of(to.clone()));
+        self.carry(&IRREPLACEABLE, names, |offsets, from| {
+            offsets.get(from).copied()
+        })
+    }
+
+    /// After logs are renamed: gives their values the new names.
+    pub(crate) fn move_checkpoints(
+        &self,
+        names: &[(TopicPartition, TopicPartition)],
+    ) -> Result<(), FileError> {
+        self.stop_keeping_checkpoints(names.iter().map(|(from, _)| from));
+        self.carry(&OF_A_LOG, names, Offsets::remove)
+    }
+
+    pub(crate) fn stop_keeping_checkpoints<'a>(
+        &self,
+        logs: impl Iterator<Item = &'a TopicPartition>,
+    ) {
+        let mut unopened = self.checkpoints.unopened.lock();
+        logs.for_each(|log| drop(unopened.take(log)));
+    }
+
+    fn carry(
+        &self,
+        files: &[&'static str],
+        names: &[(TopicPartition, TopicPartition)],
+        take: impl Fn(&mut Offsets, &TopicPartition) -> Option<Offset>,
+    ) -> Result<(), FileError> {
+        for name in files {
+            let mut file = self.checkpoints.file(name).lock();
+            let has_any = |it: &&mut Offsets| names.iter().any(|(from, _)| it.contains_key(from));
+            let Some(offsets) = file.as_mut().filter(has_any) else {
+                continue;
+            };
+            let mut changed = offsets.clone();
+            for (from, to) in names {
+                let value = take(&mut changed, from);
+                changed.extend(value.map(|value| (to.clone(), value)));
+            }
+            self.write(name, &changed)?;
+            *offsets = changed;
         }
         Ok(())
     }

@@ -18,9 +18,7 @@ pub enum EraseError {
     Kept(PathBuf),
     #[error("cleanup.policy does not include compact")]
     NotCompacted,
-    #[error(
-        "the high watermark {high_watermark} has not passed the tombstone at offset {offset} yet"
-    )]
+    #[error("the high watermark {high_watermark} has not reached offset {offset} yet")]
     Uncommitted {
         offset: Offset,
         high_watermark: Offset,

@@ -20,6 +20,7 @@ mod set_aside;
 
 pub use error::EraseError;
 pub use scope::{Cause, Remainder, Scope};
-pub(crate) use scope::{Erased, Ownership, is_trash_name};
+pub(crate) use scope::{Erased, Ownership};
 pub use segments::{erase_before, erase_key};
+pub use selection::Selection;
 pub(crate) use set_aside::erase_set_aside;

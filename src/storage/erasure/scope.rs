@@ -8,9 +8,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use klamm_base::ids::{Offset, TopicId, TopicPartition};
-
-/// A topic in the trash keeps this many bytes of its name.
-const TRASH_PREFIX: usize = 150;
+use klamm_base::topic_name::{MAX_TRASH_PREFIX, id_in_trash_name, trash_name};
 
 /// The data of a topic name that is erased.
 #[derive(Clone, Copy, Debug)]
@@ -45,11 +43,8 @@ impl Erased<'_> {
     /// Whether a log with this topic in its name can belong to the erased topic.
     pub fn covers_name(&self, name: &str) -> bool {
         name == self.topic
-            || parse_trash_name(name).is_some_and(|(prefix, trashed)| match self.scope {
-                Scope::DeletedTopics { .. } => {
-                    let topic = self.topic.as_bytes();
-                    prefix.as_bytes() == &topic[..topic.len().min(TRASH_PREFIX)]
-                }
+            || id_in_trash_name(name).is_some_and(|trashed| match self.scope {
+                Scope::DeletedTopics { .. } => name == trash_name(self.topic, trashed),
                 // The topic was restored.
                 Scope::Before { id, .. } | Scope::Key { id, .. } => trashed == id,
             })
@@ -57,7 +52,7 @@ impl Erased<'_> {
 
     /// Judges the files of a log. `id` is their topic ID, if it is known.
     pub fn ownership(&self, log: &TopicPartition, id: Option<TopicId>) -> Ownership {
-        let trashed = parse_trash_name(&log.topic).map(|(_, id)| id);
+        let trashed = id_in_trash_name(&log.topic);
         let (id, has_name) = (id.or(trashed), self.covers_name(&log.topic));
         match self.scope {
             Scope::DeletedTopics { live } if !has_name || (id.is_some() && id == live) => {
@@ -65,7 +60,7 @@ impl Erased<'_> {
             }
             Scope::DeletedTopics { live } => {
                 let may_be_live = id.is_none() && live.is_some();
-                let may_be_shortened = trashed.is_some() && self.topic.len() >= TRASH_PREFIX;
+                let may_be_shortened = trashed.is_some() && self.topic.len() >= MAX_TRASH_PREFIX;
                 match may_be_live || may_be_shortened {
                     true => Ownership::Possible,
                     false => Ownership::Certain,
@@ -83,17 +78,6 @@ impl Erased<'_> {
             Scope::Before { .. } | Scope::Key { .. } => Ownership::Foreign,
         }
     }
-}
-
-/// The beginning of the name, and the ID, of a topic in the trash.
-fn parse_trash_name(name: &str) -> Option<(&str, TopicId)> {
-    let (prefix, digits) = name.rsplit_once('~')?;
-    let id = TopicId::try_parse(digits).ok()?;
-    (digits.len() == 32).then_some((prefix, id))
-}
-
-pub(crate) fn is_trash_name(name: &str) -> bool {
-    parse_trash_name(name).is_some()
 }
 
 /// A file or directory that may still have erased data.

@@ -2,8 +2,7 @@
 //!
 //! Invariants:
 //! - no compaction or repair of the log runs meanwhile, so none can bring the records back;
-//! - only segments that have such records are rewritten, oldest first. So a tombstone is never
-//!   removed before the records that it deletes;
+//! - only segments that have such records are rewritten, oldest first;
 //! - success means that a read of the segments has found none of the records.
 
 use std::sync::Arc;
@@ -44,8 +43,8 @@ pub fn erase_before(
     })
 }
 
-/// Removes all records of `key` before its committed tombstone at offset `below` from the segments of
-/// a compacted log, including those of aborted transactions.
+/// Removes the values of `key` before the offset `below` from the segments of a compacted log, including those of
+/// aborted transactions. The caller knows that the key has no current value among them.
 pub fn erase_key(
     cleaner: &LogCleaner,
     owner: &dyn LogOwner,
@@ -99,21 +98,21 @@ fn check_deleted(log: &Log, offset: Offset) -> Result<(), EraseError> {
     }
 }
 
-/// Fails unless all readers can see the tombstone at `offset`.
+/// Fails unless all records before `offset` are settled.
 fn check_superseded(log: &Log, offset: Offset) -> Result<(), EraseError> {
     let (high_watermark, stable) = (log.high_watermark(), log.last_stable_offset());
     if !log.config().cleanup_compact {
         Err(EraseError::NotCompacted)
     } else if let Some(incomplete) = log.producers().incomplete() {
         Err(EraseError::Incomplete(incomplete.offset))
-    } else if high_watermark <= offset {
+    } else if high_watermark < offset {
         Err(EraseError::Uncommitted {
             offset,
             high_watermark,
         })
-    } else if stable <= offset {
+    } else if stable < offset {
         Err(EraseError::OpenTransaction(stable))
-    } else if log.settled_end() <= offset {
+    } else if log.settled_end() < offset {
         Err(EraseError::RestorePoint)
     } else {
         Ok(())

@@ -9,15 +9,15 @@
 use crate::cleaner::filter::{BadBatch, with_body};
 use klamm_base::ids::Offset;
 use klamm_protocol::record::batch::BatchHeader;
-use klamm_protocol::record::batches::Batch;
+use klamm_protocol::record::batches::{Batch, batches};
 use klamm_protocol::record::records::records;
 use klamm_protocol::record::retain::{retain, retain_empty};
 
 /// The records to erase.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Selection<'a> {
+pub struct Selection<'a> {
     pub below: Offset,
-    /// `None` selects the records of all keys.
+    /// `None` selects the records of all keys. The tombstones of a key stay, so that consumers see its deletion.
     pub key: Option<&'a [u8]>,
 }
 
@@ -29,7 +29,13 @@ pub(super) struct Found {
 }
 
 impl Selection<'_> {
-    pub fn find(&self, batch: &Batch<'_>) -> Result<Found, BadBatch> {
+    /// Whether these batches may have a selected record. Unreadable ones may.
+    pub fn may_be_in(&self, bytes: &[u8]) -> bool {
+        let is_without = |batch: Batch<'_>| self.find(&batch).is_ok_and(|it| !it.selected);
+        !batches(bytes).all(|batch| batch.is_ok_and(is_without))
+    }
+
+    pub(super) fn find(&self, batch: &Batch<'_>) -> Result<Found, BadBatch> {
         if let Some(found) = self.find_in_header(&batch.header) {
             return Ok(found);
         }
@@ -43,7 +49,11 @@ impl Selection<'_> {
     }
 
     /// Appends the batch to `out` without the selected records. Returns the new header.
-    pub fn remove(&self, batch: &Batch<'_>, out: &mut Vec<u8>) -> Result<BatchHeader, BadBatch> {
+    pub(super) fn remove(
+        &self,
+        batch: &Batch<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<BatchHeader, BadBatch> {
         let (header, found) = (&batch.header, self.find(batch)?);
         if !found.selected {
             out.extend_from_slice(batch.bytes());
@@ -76,8 +86,10 @@ impl Selection<'_> {
     fn retained(&self, header: &BatchHeader, body: &[u8]) -> Result<Vec<bool>, BadBatch> {
         let all = records(header, body).map(|record| {
             let record = record?;
-            let has_other_key = self.key.is_some_and(|key| record.key != Some(key));
-            Ok(record.offset >= self.below || has_other_key)
+            let is_spared = self
+                .key
+                .is_some_and(|key| record.key != Some(key) || record.value.is_none());
+            Ok(record.offset >= self.below || is_spared)
         });
         all.collect()
     }

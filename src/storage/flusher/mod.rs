@@ -36,7 +36,7 @@ use super::flush_queue::{BACKGROUND_BURST, Background, Hint};
 use super::shared::{Flusher, LogShared};
 use klamm_base::ids::Offset;
 
-pub(super) use segments::{patiently, sync};
+pub(super) use segments::{patiently, sync, sync_all};
 pub(super) use upkeep::forget;
 pub(super) use wiping::{SWEEP_INTERVAL_MS, request_sweep, wipe_journal};
 

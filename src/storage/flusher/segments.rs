@@ -73,6 +73,11 @@ pub(super) fn sync_each<'a>(
     })
 }
 
+/// For a caller that looks at the state of the logs afterwards.
+pub(crate) fn sync_all(flusher: &Flusher, logs: &[Arc<LogShared>]) {
+    sync_each(flusher, logs, u64::MAX, |_| ()).for_each(drop);
+}
+
 /// Syncs the whole file system if that replaces very many syncs. Returns what it has covered of each
 /// log; nothing if the logs must be synced alone.
 ///

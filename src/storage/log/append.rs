@@ -55,13 +55,13 @@ impl Log {
         let header = *validated.header();
         if origin == AppendOrigin::Client
             && header.has_producer_id()
-            && let Some(batch) = self.find_original(&header)
+            && let Some(batch) = self.find_repeated(&header)
         {
             return Ok(LogAppendInfo {
                 first_offset: batch.first_offset(),
                 last_offset: batch.last_offset,
                 log_append_time: batch.timestamp,
-                log_start_offset: self.partition_start(),
+                log_start_offset: self.visible_start(),
                 duplicate: true,
             });
         }
@@ -157,7 +157,7 @@ impl Log {
             } else {
                 NO_TIMESTAMP
             },
-            log_start_offset: self.partition_start(),
+            log_start_offset: self.visible_start(),
             duplicate: false,
         };
         self.note_epoch(&header);

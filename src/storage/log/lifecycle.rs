@@ -14,6 +14,7 @@ use crate::unsynced::Unsynced;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{Offset, TimestampMs, TopicId};
 use klamm_base::tasks::step_aside;
+use klamm_base::topic_name::is_trash_name;
 
 impl Log {
     /// Records the topic ID of a log whose directory has none (Kafka's `assignTopicId`). It becomes
@@ -164,12 +165,18 @@ impl Log {
     }
 
     /// Has the files of a retired log removed, `file.delete.delay.ms` after its deletion.
-    pub fn remove_files_later(&self, deleted_ms: TimestampMs) {
+    pub(crate) fn remove_files_later(&self, deleted_ms: TimestampMs) {
         assert!(
             self.shared.is_deleted(),
             "only a retired log loses its files"
         );
-        let due = deleted_ms.saturating_add(self.config.file_delete_delay_ms);
+        // No client reads from the trash.
+        let delay_ms = if is_trash_name(&self.partition().topic) {
+            0
+        } else {
+            self.config.file_delete_delay_ms
+        };
+        let due = deleted_ms.saturating_add(delay_ms);
         self.directory().deletions.schedule_dir(self.dir(), due);
     }
 

@@ -80,7 +80,7 @@ impl Log {
             segments: self.segments.clone(),
             active_size: self.active().size(),
             active_generation: self.active().generation(),
-            log_start: self.log_start_offset(),
+            log_start: self.log_start_offset().max(self.hidden_before()),
             log_end: self.log_end_offset(),
         })
     }
@@ -116,7 +116,9 @@ impl TimestampSearch {
     /// log without timestamps.
     pub fn max_timestamp(&self) -> Result<Option<TimestampAndOffset>, ReadError> {
         let mut best: Option<(TimestampMs, &Arc<Segment>)> = None;
-        for segment in self.segments.iter() {
+        let deleted =
+            self.segments[1..].partition_point(|next| next.base_offset() <= self.log_start);
+        for segment in &self.segments[deleted..] {
             let largest = segment
                 .largest()
                 .map_err(|error| ReadError::of_lookup(LookupError::File(error), segment))?;

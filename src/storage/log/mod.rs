@@ -33,6 +33,7 @@ mod replicate;
 mod retention;
 mod retries;
 mod snapshots;
+mod trash;
 mod truncate;
 mod uploaded;
 
@@ -105,6 +106,7 @@ pub struct Log {
     has_backlog: bool,
     rewrites: compaction::Rewrites,
     uploaded: uploaded::Uploaded,
+    trashed: trash::Trashed,
     clearance: Clearance,
 }
 
@@ -177,6 +179,7 @@ impl Log {
             has_backlog: false,
             rewrites: Default::default(),
             uploaded: Default::default(),
+            trashed: Default::default(),
             clearance: Clearance::default(),
             config: config.clone(),
         };

@@ -1,5 +1,5 @@
 //! The interface of a log for its move to another log directory: a snapshot of its files, and the
-//! exchange of the files under a running log.
+//! exchange of the files under a running log. A renamed log continues in the same way.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::directory::LogHome;
 use crate::leader_epochs::EpochEntry;
 use crate::segment::{Segment, Stamp};
 use crate::shared::{Flusher, LogShared};
-use klamm_base::ids::{Offset, TopicId};
+use klamm_base::ids::{Offset, TopicId, TopicPartition};
 
 /// A consistent snapshot of what a copy of the log must have.
 pub(crate) struct MoveView {
@@ -58,8 +58,22 @@ impl Log {
             "the copy of {} differs from the log",
             self.partition()
         );
+        self.segments = Arc::new(segments);
+        let new = LogShared::new(self.partition().clone(), self.topic_id, home, flusher);
+        self.continue_with(new, has_flush_mark);
+    }
+
+    /// Continues in the renamed directory, where everything is durable.
+    pub(crate) fn continue_as(&mut self, name: TopicPartition, has_flush_mark: bool) {
+        let (home, flusher) = (self.home().clone(), self.shared.flusher.clone());
+        self.continue_with(
+            LogShared::new(name, self.topic_id, home, flusher),
+            has_flush_mark,
+        );
+    }
+
+    fn continue_with(&mut self, new: LogShared, has_flush_mark: bool) {
         let old = &self.shared;
-        let new = LogShared::new(old.partition().clone(), self.topic_id, home, flusher);
         for (to, from) in [
             (&new.log_start, &old.log_start),
             (&new.high_watermark, &old.high_watermark),
@@ -75,7 +89,6 @@ impl Log {
             new.flush_mark.restore();
         }
         self.shared = Arc::new(new);
-        self.segments = Arc::new(segments);
         self.segments.iter().for_each(|it| it.follow_directory());
         self.active().mark_active(self.map_len());
         self.publish_sizes();

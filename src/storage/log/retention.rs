@@ -7,6 +7,7 @@
 //! - a retention that nobody has set deletes by age only what a [`Clearance`] allows;
 //! - a follower deletes only what its leader has deleted, and a mirror what its source has deleted, unless
 //!   the records stay readable in the bucket;
+//! - for a while after the retention was lowered, expired records only go to the trash;
 //! - segments are deleted from the start of the log only;
 //! - an empty segment replaces the last one when it is deleted; an empty last segment is never
 //!   deleted.
@@ -72,7 +73,7 @@ impl Log {
         // stay on disk just because no producer writes any more.
         let is_below_start = end <= self.log_start_offset();
         let is_expired = || {
-            let decides = self.applies_retention() && !self.deletes_in_metadata();
+            let decides = self.applies_retention() && !self.expires_in_metadata();
             let clearance = self.clearance(now);
             Ok::<_, LogError>(decides && self.has_expired(&oldest, end, self.size(), clearance)?)
         };
@@ -126,17 +127,26 @@ impl Log {
         stored.map_err(|error| self.error(error))
     }
 
+    fn expires_in_metadata(&self) -> bool {
+        self.deletes_in_metadata() || self.config.trash.keeps_expired
+    }
+
     /// The end of the segments that have expired, if the leader must [commit](Self::deletes_in_metadata)
-    /// their deletion. Earlier records in the bucket must expire first.
+    /// their deletion, or move them to the trash. Earlier records in the bucket must expire first.
     pub fn expired_before(&self, now: TimestampMs) -> Result<Option<Offset>, LogError> {
         let start = self.log_start_offset();
-        if !self.deletes_in_metadata()
+        if !self.expires_in_metadata()
             || !self.applies_retention()
             || self.partition_start() < start
         {
             return Ok(None);
         }
         let expired = self.first_retained(self.clearance(now))?;
+        let start = if self.config.trash.keeps_expired {
+            self.visible_start()
+        } else {
+            start
+        };
         Ok(Some(expired).filter(|expired| *expired > start))
     }
 
@@ -194,7 +204,7 @@ impl Log {
     }
 
     /// Each segment with the offset after it.
-    fn with_ends(&self) -> impl Iterator<Item = (&Arc<Segment>, Offset)> {
+    pub(super) fn with_ends(&self) -> impl Iterator<Item = (&Arc<Segment>, Offset)> {
         let later = self.segments.iter().skip(1).map(|next| next.base_offset());
         self.segments
             .iter()
@@ -227,6 +237,7 @@ impl Log {
     /// Whether this log decides when its records have expired.
     pub fn applies_retention(&self) -> bool {
         self.config.cleanup_delete
+            && !self.config.trash.is_deleted
             && !self.is_follower
             && self.config.active_mirror().is_none()
             && !self.has_changed_since_cut()

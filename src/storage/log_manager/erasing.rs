@@ -10,9 +10,7 @@ use std::path::{Path, PathBuf};
 use super::{Known, LogManager, ManagedDir};
 use crate::checkpoint::partition_metadata;
 use crate::directory::LogDirectory;
-use crate::erasure::{
-    Cause, Erased, Ownership, Remainder, Scope, erase_set_aside, files, is_trash_name,
-};
+use crate::erasure::{Cause, Erased, Ownership, Remainder, Scope, erase_set_aside, files};
 use crate::file_error::FileError;
 use crate::flusher;
 use crate::journal;
@@ -60,27 +58,6 @@ impl LogManager {
         left.sort_by(|a, b| a.path.cmp(&b.path));
         left.dedup_by(|a, b| a.path == b.path);
         left
-    }
-
-    /// Removes the deleted logs of topics that were in the trash, without waiting for
-    /// `file.delete.delay.ms`. After an error, [`Self::tick`] removes the rest when it is due.
-    pub fn remove_deleted_trash(&self) {
-        for directory in self.directories().filter(|it| it.offline().is_none()) {
-            let removed = files::list(&**directory.disk(), directory.path()).and_then(|listing| {
-                let is_trash = |entry: &&DirEntry| {
-                    deleted_log(entry).is_some_and(|(log, _)| is_trash_name(&log.topic))
-                };
-                match Vec::from_iter(listing.iter().filter(is_trash)) {
-                    deleted if deleted.is_empty() => Ok(()),
-                    deleted => remove_deleted(directory, deleted),
-                }
-            });
-            if let Err(error) = removed {
-                let left = failed(directory, directory.path().to_owned(), error);
-                tracing::warn!(error = %left.cause, "cannot remove deleted logs; retrying later");
-            }
-            directory.refresh_room();
-        }
     }
 
     fn unopened_with(&self, erased: &Erased<'_>) -> Vec<Remainder> {

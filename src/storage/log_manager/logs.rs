@@ -134,20 +134,12 @@ impl LogManager {
     /// and [`Self::tick`] retries.
     ///
     /// Each call syncs a directory once and writes its checkpoints, so delete many logs at once.
-    pub fn delete_logs(&self, logs: Vec<Log>, now: TimestampMs) -> Vec<(TopicPartition, LogError)> {
-        let (retired, failures) = self.retire_logs(logs, now);
-        retired.iter().for_each(|log| log.remove_files_later(now));
-        failures
-    }
-
-    /// The first half of [`Self::delete_logs`]. The returned logs can be read until
-    /// [`Log::remove_files_later`], or until the process ends.
-    pub fn retire_logs(
+    pub fn delete_logs(
         &self,
         mut logs: Vec<Log>,
         now: TimestampMs,
-    ) -> (Vec<Log>, Vec<(TopicPartition, LogError)>) {
-        let (mut retired, mut failures) = (Vec::new(), Vec::new());
+    ) -> Vec<(TopicPartition, LogError)> {
+        let mut failures = Vec::new();
         for directory in self.directories() {
             let here = logs.extract_if(.., |log| Arc::ptr_eq(log.directory(), directory));
             let mut here: Vec<Log> = here.collect();
@@ -156,7 +148,7 @@ impl LogManager {
                 let partition = log.partition().clone();
                 let Err(error) = result else {
                     deleted.insert(partition);
-                    retired.push(log);
+                    log.remove_files_later(now);
                     continue;
                 };
                 if matches!(error, LogError::Refused { .. }) {
@@ -166,7 +158,7 @@ impl LogManager {
             }
             let _ = forget(directory, &deleted);
         }
-        (retired, failures)
+        failures
     }
 
     /// Renames logs of one directory. Returns the result for each.

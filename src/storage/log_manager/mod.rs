@@ -20,6 +20,7 @@ mod logs;
 mod moves;
 mod opening;
 mod page_cache;
+mod renaming;
 mod shared_dirs;
 mod shutdown;
 mod stop_marker;

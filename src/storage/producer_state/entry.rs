@@ -137,6 +137,10 @@ impl ProducerStateEntry {
 
     pub(super) fn push(&mut self, epoch: ProducerEpoch, batch: BatchMetadata) {
         self.set_epoch(epoch);
+        if batch.first_sequence() == 0 && self.last_sequence() != i32::MAX {
+            // The producer has begun again, in a restored topic.
+            self.batches.clear();
+        }
         if self.batches.len() == WINDOW {
             self.batches.remove(0);
         }

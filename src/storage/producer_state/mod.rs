@@ -39,7 +39,7 @@ use smallvec::SmallVec;
 
 use self::append::ProducerAppendInfo;
 use klamm_base::hash::RandomState;
-use klamm_base::ids::{Offset, ProducerId, TimestampMs};
+use klamm_base::ids::{Offset, ProducerEpoch, ProducerId, TimestampMs};
 use klamm_protocol::record::batch::BatchHeader;
 
 /// The producer state of a partition; see the module.
@@ -150,6 +150,13 @@ impl ProducerStateManager {
         self.entry(header.producer_id)?
             .find_duplicate(header)
             .copied()
+    }
+
+    /// Lets a producer in this epoch begin with sequence 0 again.
+    pub fn forget_batches(&mut self, id: ProducerId, epoch: ProducerEpoch) {
+        if let Some(entry) = self.producers.get_mut(&id).filter(|it| it.epoch == epoch) {
+            *entry = entry.without_batches();
+        }
     }
 
     /// Adds a batch to a pending append; `header.base_offset` must be its offset in the log.

@@ -62,6 +62,12 @@ impl ProducerStateManager {
         self.ongoing.first_key_value().map(|(offset, _)| *offset)
     }
 
+    /// Whether a transaction of the producer lacks a committed marker.
+    pub fn has_unstable_transaction(&self, producer_id: ProducerId) -> bool {
+        let mut unstable = self.ongoing.values().chain(self.unreplicated.values());
+        unstable.any(|txn| txn.producer_id == producer_id)
+    }
+
     /// Open transactions, oldest first.
     pub fn ongoing(&self) -> impl Iterator<Item = &TxnMetadata> {
         self.ongoing.values()

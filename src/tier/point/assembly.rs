@@ -14,6 +14,7 @@ use klamm_base::metadata::uploads::Uploads;
 use klamm_base::metadata::{
     MetadataDelta, MetadataImage, MetadataRecord, PartitionChange, PartitionRegistration,
 };
+use klamm_base::topic_name::is_trash_name;
 use klamm_protocol::backup::{BackupStepResponse, ReportedPartition};
 
 pub struct Assembly {
@@ -100,7 +101,7 @@ impl Assembly {
         for topic in responses
             .during
             .topics()
-            .iter()
+            .iter_by_id()
             .filter(|it| is_uploaded(&it.name))
         {
             for (partition, _) in topic.iter() {
@@ -184,6 +185,10 @@ impl Assembly {
             match registration(now, *folder) {
                 _ if matches!(member.state, State::Saved { .. }) => {}
                 None => deleted.push(folder.topic_id),
+                // An unavailable topic may have been deleted to get complete restore points again.
+                Some(it) if !it.has_leader() && is_trash_name(&member.name.topic) => {
+                    deleted.push(folder.topic_id)
+                }
                 Some(it) if member.waits_for().is_some_and(|node| node != it.leader) => {
                     member.state = State::Behind("its leader has changed".into());
                 }
@@ -355,7 +360,7 @@ pub fn is_repetition(old: &Snapshot, new: &Snapshot) -> bool {
     };
     let uploads =
         |it: &Snapshot, folder: Folder| registration(&it.image, folder)?.uploads().cloned();
-    let all_folders = new.image.topics().iter().flat_map(|topic| {
+    let all_folders = new.image.topics().iter_by_id().flat_map(|topic| {
         topic.iter().map(|(partition, _)| Folder {
             topic_id: topic.id,
             partition,

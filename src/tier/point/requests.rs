@@ -93,7 +93,7 @@ impl Requests {
 }
 
 fn leader_epochs(image: &MetadataImage) -> HashMap<(TopicId, i32), LeaderEpoch> {
-    let epochs = image.topics().iter().flat_map(|topic| {
+    let epochs = image.topics().iter_by_id().flat_map(|topic| {
         let partitions = topic.iter();
         partitions.map(|(number, it)| ((topic.id, number), it.leader_epoch))
     });
@@ -357,10 +357,7 @@ impl Tier {
             return;
         }
         let is_surveyed = self.uploader.catch_up().await;
-        let (taken, _) = tokio::join!(
-            timeout_at(deadline, self.take_last_point()),
-            timeout_at(deadline, self.finish_closings()),
-        );
+        let taken = timeout_at(deadline, self.take_last_point()).await;
         let why = match taken {
             Ok(Ok(outcome)) => match obstacle_of(&outcome) {
                 None if self.broker.peers.is_alone() => {

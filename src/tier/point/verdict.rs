@@ -231,7 +231,7 @@ impl Tier {
                 let Ok(snapshot) = objects.snapshot(name).await else {
                     continue;
                 };
-                for topic in snapshot.image.topics().iter() {
+                for topic in snapshot.image.topics().iter_by_id() {
                     partitions.extend(topic.iter().filter_map(|(partition, it)| {
                         let folder = Folder {
                             topic_id: topic.id,

@@ -121,7 +121,10 @@ impl Basis {
     ) -> Result<Vec<PlannedPartition>, RestoreError> {
         let image = &self.snapshot.image;
         let settings = ClusterSettings::of(NO_LEADER, &Settings::default(), image).settings;
-        let chosen = image.topics().iter().filter(|topic| is_chosen(topic));
+        let chosen = image
+            .topics()
+            .iter_with_trash()
+            .filter(|topic| is_chosen(topic));
         let asked = chosen
             .flat_map(|topic| self.ask(topic, &settings, options))
             .collect();

@@ -60,6 +60,11 @@ pub(super) async fn list(
     };
     let mut absent = absent_topics(objects, &catalog, &present).await?;
     read_endings(objects, &mut absent).await?;
+    if let Some(newest) = catalog.up_to(None).first() {
+        let trashed = present.trashed_topics();
+        absent.extend(trashed.map(|(topic, _)| in_snapshot(&present, topic, &catalog, *newest)));
+        absent.sort_by(|a, b| (&a.name, a.last_seen_ms).cmp(&(&b.name, b.last_seen_ms)));
+    }
     let deleted = absent.into_iter().map(|topic| DeletedTopic {
         name: topic.name,
         partitions: topic.partitions as i32,
@@ -175,24 +180,27 @@ async fn in_snapshots(
         let image = if_intact(objects.snapshot(names[index]).await)?.map(|it| it.image);
         // A restore that was given up must not hide its original.
         let gone = image.iter().flat_map(|image| {
-            let topics = image.topics().iter();
+            let topics = image.topics().iter_by_id();
             let settings = ClusterSettings::of(NO_LEADER, &Settings::default(), image).settings;
-            topics.filter(move |it| {
+            let topics = topics.map(move |it| (image, it));
+            topics.filter(move |(_, it)| {
                 let has_uploads = it.iter().any(|(_, it)| it.uploads().is_some());
                 !image.is_being_restored(it.id)
                     && (has_uploads || config_of(&settings, image, &it.name).is_uploaded())
             })
         });
-        let gone = gone.filter(|topic| {
+        let gone = gone.filter(|(_, topic)| {
             present.topic_by_id(topic.id).is_none()
                 && !is_described(topic.id)
                 && coordinator_topics::content(&topic.name).is_none()
         });
         let is_wanted: HashSet<&TopicId> = ids.iter().collect();
-        for topic in gone.filter(|it| is_wanted.contains(&it.id) || is_last_of_history(&index)) {
+        for (image, topic) in
+            gone.filter(|(_, it)| is_wanted.contains(&it.id) || is_last_of_history(&index))
+        {
             found
                 .entry(topic.id)
-                .or_insert_with(|| in_snapshot(topic, catalog, names[index]));
+                .or_insert_with(|| in_snapshot(image, topic, catalog, names[index]));
         }
         // Otherwise, the topic is found, or did not exist yet.
         let was_deleted = |id: &&TopicId| {
@@ -208,17 +216,32 @@ async fn in_snapshots(
     Ok(found.into_values().collect())
 }
 
-fn in_snapshot(topic: &TopicImage, catalog: &Catalog, snapshot: SnapshotName) -> AbsentTopic {
+fn in_snapshot(
+    image: &MetadataImage,
+    topic: &TopicImage,
+    catalog: &Catalog,
+    snapshot: SnapshotName,
+) -> AbsentTopic {
     let manifests = topic
         .iter()
         .filter_map(|(_, it)| it.uploads()?.manifest.as_ref());
+    let deleted = image
+        .trash()
+        .renaming(topic.id)
+        .filter(|_| topic.is_in_trash());
+    let deleted_ms = deleted.map(|it| it.since_ms);
+    let has_all = |point: SnapshotName| {
+        point.kind == SnapshotKind::Point
+            && point.number <= snapshot.number
+            && deleted_ms.is_some_and(|it| it < point.time)
+    };
     AbsentTopic {
         id: topic.id,
-        name: topic.name.to_string(),
+        name: image.shown_name(topic).to_string(),
         partitions: topic.partitions.len(),
         bytes: manifests.map(|it| it.bytes).sum(),
-        last_seen_ms: last_time(catalog, snapshot),
-        is_whole: false,
+        last_seen_ms: deleted_ms.unwrap_or_else(|| last_time(catalog, snapshot)),
+        is_whole: catalog.points().any(has_all),
         snapshot: Some(snapshot),
     }
 }

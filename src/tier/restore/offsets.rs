@@ -176,7 +176,7 @@ impl GroupProgress {
             }
         };
         let positions = offsets.finish().filter_map(|(key, value)| {
-            let topic = image.topic(&key.topic)?;
+            let topic = image.topics().by_any_name(&key.topic)?;
             // The name may have belonged to an earlier topic.
             let is_own = same_topic(value.topic_id, topic.id)
                 || image

@@ -124,6 +124,10 @@ impl Plan {
     }
 
     fn is_chosen(&self, topic: &TopicImage) -> bool {
+        if topic.is_in_trash() {
+            // Like any deleted topic, it can be restored from the bucket afterwards.
+            return self.basis.snapshot.image.is_source_of_restore(topic.id);
+        }
         let registry_topic = self.options.registry_topic.as_deref().unwrap_or(SCHEMAS);
         self.options.topics.is_empty()
             || self.options.topics.iter().any(|name| **name == *topic.name)
@@ -238,7 +242,9 @@ impl Plan {
             let restore = partitions[0]
                 .restore_end
                 .and(self.basis.snapshot.image.restore_of(topic_id))?;
-            let pending = partitions.iter().filter(|it| it.is_mirror);
+            let pending = partitions
+                .iter()
+                .filter(|it| it.is_mirror || restore.appended().is_some());
             let restore = Arc::new(TopicRestore {
                 pending: pending.map(|it| it.folder.partition).collect(),
                 ..restore.at_beginning()
@@ -256,21 +262,20 @@ impl Plan {
             .map(|it| it.folder.topic_id)
             .collect();
         let mut records = Vec::new();
-        for topic_id in self
-            .basis
-            .snapshot
-            .image
+        for topic in image
             .topics()
-            .iter()
-            .map(|it| it.id)
-            .filter(|id| !planned.contains(id))
+            .iter_by_id()
+            .filter(|it| !planned.contains(&it.id))
         {
+            let topic_id = topic.id;
             records.push(MetadataRecord::RemoveTopic { topic_id });
-            // It was left out, not deleted, so its objects stay.
-            records.push(MetadataRecord::DeletedUploads {
-                topic_id,
-                deleted_ms: None,
-            });
+            if !topic.is_in_trash() {
+                // It was left out, not deleted, so its objects stay.
+                records.push(MetadataRecord::DeletedUploads {
+                    topic_id,
+                    deleted_ms: None,
+                });
+            }
         }
         let changes = self.partitions.iter().map(|it| Box::new(it.change(now)));
         records.extend(changes.map(MetadataRecord::PartitionChange));

@@ -19,7 +19,7 @@ use klamm_base::config::Overrides;
 use klamm_base::ids::{TimestampMs, TopicId, TopicPartition};
 use klamm_base::metadata::deleted_topics::DeletedTopic;
 use klamm_base::metadata::restores::TopicRestore;
-use klamm_base::metadata::{MetadataImage, ReplicaGoal, ResourceType, TopicImage};
+use klamm_base::metadata::{MetadataImage, ResourceType, TopicImage};
 use klamm_client::times::shown;
 use klamm_coordinator::positions::GroupPosition;
 use klamm_protocol::record::control::TransactionResult;
@@ -28,9 +28,6 @@ use klamm_protocol::restores::Scope;
 pub struct TopicPlan {
     pub id: TopicId,
     pub configs: Overrides,
-    pub replicas: usize,
-    /// `None` if the backup is from release 0.6 or earlier.
-    pub replica_goal: Option<ReplicaGoal>,
     pub scope: Scope,
     /// With both, every node finds this plan again.
     pub at: TimestampMs,
@@ -47,9 +44,9 @@ pub struct TopicPlan {
 
 /// Where the topic of a restore is.
 pub enum Origin {
-    /// The metadata describes it.
+    /// Release 0.6 has deleted it, and the metadata describes it.
     Deleted(TopicId),
-    Snapshot(Box<Basis>, RestoreOptions),
+    Snapshot(TopicId, Box<Basis>, RestoreOptions),
 }
 
 /// A name in the bucket.
@@ -80,10 +77,9 @@ impl Found {
             (Some(topic), _) => origin_of(objects, &catalog, present, topic, options).await?,
             (None, Some(_)) => {
                 let basis = Basis::read(objects, &catalog, &options).await?;
-                if basis.snapshot.image.topic(name).is_none() {
-                    return Err(not_found(name, &basis, absent.last()));
-                }
-                Origin::Snapshot(Box::new(basis), options)
+                let id = basis.snapshot.image.topics().id_of(name);
+                let id = id.ok_or_else(|| not_found(name, &basis, absent.last()))?;
+                Origin::Snapshot(id, Box::new(basis), options)
             }
             (None, None) => {
                 let basis = Basis::read(objects, &catalog, &options).await?;
@@ -91,9 +87,11 @@ impl Found {
                     .topics()
                     .id_of(name)
                     .filter(|id| !present.is_being_restored(*id));
-                let has_own = own.is_some_and(|id| basis.snapshot.image.topic_by_id(id).is_some());
+                let backed_up = own.filter(|id| basis.snapshot.image.topic_by_id(*id).is_some());
                 match absent.last() {
-                    _ if has_own && !replaces => Origin::Snapshot(Box::new(basis), options),
+                    _ if let Some(id) = backed_up.filter(|_| !replaces) => {
+                        Origin::Snapshot(id, Box::new(basis), options)
+                    }
                     Some(topic) => origin_of(objects, &catalog, present, topic, options).await?,
                     None if replaces && own.is_some() => {
                         return Err(refused(
@@ -122,7 +120,6 @@ impl Found {
         &self,
         objects: &Objects,
         present: &MetadataImage,
-        name: &str,
         accepts_missing: bool,
     ) -> Result<TopicPlan, RestoreError> {
         match &self.origin {
@@ -133,11 +130,11 @@ impl Found {
                     .expect("it was found in this image");
                 TopicPlan::of_deleted(objects, &self.catalog, *id, deleted, accepts_missing).await
             }
-            Origin::Snapshot(basis, options) => {
+            Origin::Snapshot(id, basis, options) => {
                 let topic = basis
                     .snapshot
                     .image
-                    .topic(name)
+                    .topic_by_id(*id)
                     .expect("it was found in this snapshot");
                 TopicPlan::of_snapshot(objects, basis, topic, options).await
             }
@@ -191,7 +188,7 @@ async fn origin_of(
         };
         let basis = Basis::read(objects, catalog, &of_point).await?;
         if basis.snapshot.image.topic_by_id(topic.id).is_some() {
-            return Ok(Origin::Snapshot(Box::new(basis), of_point));
+            return Ok(Origin::Snapshot(topic.id, Box::new(basis), of_point));
         }
     }
     options.is_latest = true;
@@ -199,7 +196,7 @@ async fn origin_of(
     if basis.snapshot.image.topic_by_id(topic.id).is_none() {
         return Err(not_found(&topic.name, &basis, None));
     }
-    Ok(Origin::Snapshot(Box::new(basis), options))
+    Ok(Origin::Snapshot(topic.id, Box::new(basis), options))
 }
 
 impl TopicPlan {
@@ -259,7 +256,7 @@ impl TopicPlan {
         options: &RestoreOptions,
     ) -> Result<Self, RestoreError> {
         let quiet: OnProgress = Arc::new(drop);
-        let partitions = basis
+        let mut partitions = basis
             .plan(objects, options, |it| it.id == topic.id, &quiet)
             .await?;
         let configs = basis
@@ -267,6 +264,12 @@ impl TopicPlan {
             .image
             .configs()
             .get(ResourceType::Topic, &topic.name);
+        // The snapshot was taken after these records had gone to the trash.
+        for (planned, registration) in partitions.iter_mut().zip(&topic.partitions) {
+            if let Some(trim) = registration.trims().last() {
+                planned.start = trim.before.clamp(planned.start, planned.end);
+            }
+        }
         let groups = GroupLogs::plan(objects, basis, options).await?;
         let mut kept = None;
         if !groups.is_complete() {
@@ -278,8 +281,6 @@ impl TopicPlan {
                 .iter()
                 .map(|(key, value)| (key.to_string(), value.to_string()))
                 .collect(),
-            replicas: topic.replication_factor(),
-            replica_goal: basis.snapshot.image.goal_of_copy(topic),
             scope: if basis.takes_all {
                 Scope::Uploads
             } else {
@@ -370,8 +371,6 @@ impl TopicPlan {
         Ok(Self {
             id,
             configs: deleted.configs.clone(),
-            replicas: deleted.replicas.max(1) as usize,
-            replica_goal: deleted.replica_goal,
             scope: Scope::Deletion,
             at: deleted.deleted_ms,
             last_snapshot: catalog.next_number() - 1,

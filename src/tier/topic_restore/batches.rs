@@ -1,17 +1,23 @@
-//! Turns the batches of a backup into those of the new topic. Pure.
+//! Turns the batches of a backup, or of another topic, into those of the restored topic. Pure.
 //!
 //! The producers of the backup may still run in this cluster, and begin at sequence 0 in the new topic. With
 //! their old batches in its log, a new batch could count as a retry, and would not be stored. So restored
-//! batches get producer ids that no producer has.
+//! batches get producer ids that no producer has. Only the batches of a replaced topic keep theirs, because their
+//! producers continue after them.
+
+use std::ops::Range;
 
 use bytes::Bytes;
 
 use klamm_base::ids::{Offset, ProducerId};
-use klamm_protocol::record::batch::{BatchHeader, HEADER_LEN, checksum, increment_sequence};
+use klamm_protocol::record::batch::{
+    BatchHeader, HEADER_LEN, LOG_OVERHEAD, attributes, checksum, increment_sequence,
+};
 use klamm_protocol::record::batches::{Batch, batches};
-use klamm_protocol::record::builder::{BatchBuilder, Producer};
+use klamm_protocol::record::builder::{BatchBuilder, Producer, filler};
 use klamm_protocol::record::compression::{Codec, with_decompressed};
 use klamm_protocol::record::records::records;
+use klamm_protocol::repair::AbortedTransaction;
 
 /// Above the ids that a controller gives out, and still an exact integer in JavaScript.
 const RESTORED_PRODUCER: ProducerId = 1 << 52;
@@ -36,6 +42,84 @@ pub(super) fn translate(piece: &[u8], from: Offset) -> Result<Bytes, Offset> {
         next = batch.header.next_offset();
     }
     Ok(out.into())
+}
+
+pub(super) struct Rewriting {
+    /// Of the source. The end is that of a batch.
+    pub offsets: Range<Offset>,
+    /// From this offset on, transactions keep their batches and markers.
+    pub unchanged_from: Offset,
+    /// What is added to each offset.
+    pub shift: Offset,
+    pub keeps_producers: bool,
+}
+
+/// The committed records of `piece` as batches without transactions, and the offset of the source after them. Markers
+/// and aborted batches leave empty batches. Fails with the offset of an unusable batch.
+pub(super) fn committed(
+    piece: &[u8],
+    aborted: &[AbortedTransaction],
+    how: &Rewriting,
+) -> Result<(Bytes, Offset), Offset> {
+    let (mut out, mut next) = (Vec::with_capacity(piece.len()), how.offsets.start);
+    for batch in batches(piece) {
+        let batch = batch.map_err(|_| next)?;
+        let (header, offset) = (batch.header, batch.header.base_offset);
+        if offset >= how.offsets.end {
+            return Ok((out.into(), how.offsets.end));
+        }
+        batch.verify_checksum().map_err(|_| offset)?;
+        let is_aborted = header.is_transactional()
+            && aborted.iter().any(|it| {
+                it.producer_id == header.producer_id
+                    && (it.first_offset..=it.last_offset).contains(&offset)
+            });
+
+        let is_unchanged = header.last_offset() >= how.unchanged_from;
+        let mut add = |batch: &[u8]| match is_unchanged {
+            true => push_shifted(&mut out, batch, how.shift),
+            false => push_committed(&mut out, batch, is_aborted, how),
+        };
+        if header.is_control() && !is_unchanged {
+            add(&filler(offset, 1));
+        } else if offset >= next {
+            add(batch.bytes());
+        } else {
+            records_from(&batch, next)
+                .ok_or(offset)?
+                .iter()
+                .for_each(|it| add(it));
+        }
+        next = header.next_offset();
+    }
+    Ok((out.into(), next))
+}
+
+fn push_shifted(out: &mut Vec<u8>, batch: &[u8], shift: Offset) {
+    let at = out.len();
+    out.extend_from_slice(batch);
+    let mut header = BatchHeader::parse(batch).expect("the batch is whole");
+    header.base_offset += shift;
+    seal(header, &mut out[at..]);
+}
+
+/// An aborted batch keeps its sequence numbers, with which its producer continues.
+fn push_committed(out: &mut Vec<u8>, batch: &[u8], is_aborted: bool, how: &Rewriting) {
+    let at = out.len();
+    let mut header = BatchHeader::parse(batch).expect("the batch is whole");
+    if is_aborted {
+        out.extend_from_slice(&batch[..HEADER_LEN]);
+        (header.record_count, header.batch_length) = (0, (HEADER_LEN - LOG_OVERHEAD) as i32);
+        header.attributes &= !attributes::COMPRESSION_MASK;
+    } else {
+        out.extend_from_slice(batch);
+    }
+    header.base_offset += how.shift;
+    header.attributes &= !attributes::TRANSACTIONAL;
+    if header.has_producer_id() && !how.keeps_producers {
+        header.producer_id |= RESTORED_PRODUCER;
+    }
+    seal(header, &mut out[at..]);
 }
 
 fn push(out: &mut Vec<u8>, batch: &[u8]) {
@@ -146,6 +230,73 @@ mod tests {
             found.collect::<Vec<_>>(),
             [(4, 2, id), (6, 3, id), (11, 0, -1)]
         );
+    }
+
+    #[test]
+    fn appended_records_are_the_committed_ones_at_shifted_offsets() {
+        use klamm_protocol::record::control::{EndTransactionMarker, TransactionResult};
+        let in_transaction = |offset| {
+            let mut bytes = batch(offset, Codec::Gzip).to_vec();
+            let mut header = BatchHeader::parse(&bytes).unwrap();
+            header.attributes |= attributes::TRANSACTIONAL;
+            seal(header, &mut bytes);
+            bytes
+        };
+        let marker = |offset: Offset, result| {
+            let mut bytes = EndTransactionMarker {
+                result,
+                coordinator_epoch: 0,
+            }
+            .batch(5, 7, 0)
+            .to_vec();
+            bytes[..8].copy_from_slice(&offset.to_be_bytes());
+            bytes
+        };
+        let piece = [
+            in_transaction(0),
+            marker(3, TransactionResult::Commit),
+            in_transaction(4),
+            marker(7, TransactionResult::Abort),
+            in_transaction(8),
+        ]
+        .concat();
+        let aborted = AbortedTransaction {
+            producer_id: 7,
+            first_offset: 4,
+            last_offset: 7,
+            last_stable_offset: 8,
+        };
+        let how = Rewriting {
+            offsets: 1..11,
+            unchanged_from: 8,
+            shift: 100,
+            keeps_producers: true,
+        };
+        let (rewritten, next) = committed(&piece, &[aborted], &how).unwrap();
+        let found = batches(&rewritten).map(|batch| {
+            let batch = batch.unwrap();
+            batch.verify_checksum().unwrap();
+            assert_eq!(
+                batch.header.is_transactional(),
+                batch.header.base_offset == 108
+            );
+            (
+                batch.header.base_offset,
+                batch.header.record_count,
+                batch.header.producer_id,
+            )
+        });
+        assert_eq!(
+            found.collect::<Vec<_>>(),
+            [
+                (101, 2, 7),
+                (103, 0, -1),
+                (104, 0, 7),
+                (107, 0, -1),
+                (108, 3, 7)
+            ]
+        );
+        assert_eq!(next, 11);
     }
 
     #[test]

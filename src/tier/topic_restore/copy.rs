@@ -11,13 +11,15 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Step, batches};
+use super::Step;
+use super::batches::{self, Rewriting};
 use crate::Tier;
 use crate::restore::{Piece, RestoreError, TopicPlan};
 use klamm_base::ErrorCode;
 use klamm_base::events::{Event, Kind};
 use klamm_base::ids::{LeaderEpoch, NO_LEADER_EPOCH, TopicId, TopicPartition};
-use klamm_base::metadata::restores::TopicRestore;
+use klamm_base::metadata::TopicImage;
+use klamm_base::metadata::restores::{RestoreOrigin, TopicRestore};
 use klamm_base::tasks::blocking;
 use klamm_client::Client;
 use klamm_client::link::groups::CopiedOffset;
@@ -44,12 +46,19 @@ pub(super) struct Job {
 impl Job {
     /// Returns the leader epoch in which the step was completed.
     pub async fn run(&self, step: Step) -> Result<LeaderEpoch, String> {
-        let plan = self.plan.get_or_try_init(|| self.read_plan()).await?;
+        let plan = || self.plan.get_or_try_init(|| self.read_plan());
         match step {
-            Step::Offsets => self.commit_offsets(plan).await.map(|()| NO_LEADER_EPOCH),
+            Step::Offsets => self
+                .commit_offsets(plan().await?)
+                .await
+                .map(|()| NO_LEADER_EPOCH),
             Step::Partition(number) => {
                 let noticed = Instant::now() + MEMBERS_NOTICE;
-                let leader_epoch = self.copy(plan, number).await?;
+                let (partition, leader_epoch) = self.led(number)?;
+                match self.restore.origin {
+                    RestoreOrigin::Bucket => self.download(plan().await?, &partition).await?,
+                    _ => self.copy_from_topic(&partition).await?,
+                }
                 if number == 0 && self.restore.has_members {
                     sleep_until(noticed).await;
                 }
@@ -65,21 +74,112 @@ impl Job {
         plan.map_err(|error| error.to_string())
     }
 
-    async fn copy(&self, plan: &TopicPlan, number: i32) -> Result<LeaderEpoch, String> {
+    /// The partition, with its present leader epoch.
+    fn led(&self, number: i32) -> Result<(Arc<Partition>, LeaderEpoch), &'static str> {
         let broker = &self.tier.broker;
-        let objects = self.tier.objects().map_err(|error| error.to_string())?;
-        let planned = plan.partitions.get(number as usize);
-        let planned = planned.ok_or("the backup does not have this partition")?;
-        let image = broker.metadata.image().clone();
+        let image = broker.metadata.image();
         let registration = image
             .topic_by_id(self.topic_id)
             .and_then(|it| it.partition(number));
-        let leader_epoch = registration.ok_or(NOT_LEADER)?.leader_epoch;
         let hosted = broker.replicas.topic_by_id(self.topic_id);
-        let partition = hosted
-            .and_then(|it| it.partition(number))
-            .ok_or(NOT_LEADER)?;
-        let mut at = offsets_of(&partition).await?;
+        let partition = hosted.and_then(|it| it.partition(number));
+        partition
+            .zip(registration.map(|it| it.leader_epoch))
+            .ok_or(NOT_LEADER)
+    }
+
+    /// Appends the committed records of the source, or of the topic that this one has replaced. The open transactions of
+    /// that one stay open, because their producers wait for this topic before they end them.
+    async fn copy_from_topic(&self, partition: &Arc<Partition>) -> Result<(), String> {
+        let (broker, number) = (&self.tier.broker, partition.name().partition);
+        let own_end = *self.restore.ends.get(number as usize).ok_or(NOT_LEADER)?;
+        let is_copy = self.restore.origin == RestoreOrigin::Copy;
+        let (source_id, shift) = match self.restore.appended() {
+            Some(replaced) => (replaced, own_end),
+            None if is_copy => (self.restore.source_id, 0),
+            None => return Ok(()),
+        };
+        let mut at = offsets_of(partition).await?;
+        let mut next = (at.log_end - shift).max(0);
+        let end = loop {
+            let source = broker.metadata.image().topic_by_id(source_id).cloned();
+            let source = source.ok_or("the topic with its records no longer exists")?;
+            if number == 0 {
+                self.check_other_partitions(&source).await?;
+            }
+            if source.partition(number).is_none() {
+                break 0;
+            }
+            let read = broker.read_trash(&source, number, next).await;
+            let read =
+                read.ok_or("the leader of the partition with its records does not answer")?;
+            let theirs = &read.partitions[0];
+            let (start, end) = match is_copy {
+                true => (theirs.local_start, own_end),
+                false => (theirs.visible_start, theirs.log_end),
+            };
+            if next < start {
+                next = start;
+                continue;
+            }
+            if next >= end {
+                break end;
+            }
+            if read.records.is_empty() {
+                if theirs.high_watermark < end {
+                    return Err("too few replicas of the replaced topic are in sync".into());
+                }
+                // Compaction has removed the last records.
+                break end;
+            }
+            // The stable end of the own log counts only replicated records.
+            await_replicas(partition, at).await?;
+            let has_open_transaction = offsets_of(partition).await?.stable_end < at.log_end;
+            let rewriting = Rewriting {
+                offsets: next..end,
+                unchanged_from: if has_open_transaction {
+                    next
+                } else {
+                    theirs.stable_end
+                },
+                shift,
+                keeps_producers: !is_copy,
+            };
+            let rewritten =
+                blocking(move || batches::committed(&read.records, &read.aborted, &rewriting))
+                    .await;
+            let records;
+            (records, next) =
+                rewritten.map_err(|offset| format!("the batch at offset {offset} is damaged"))?;
+            at = self.append(partition, at, records).await?;
+        };
+        if end > 0 && at.log_end < shift + end {
+            at = self
+                .append(partition, at, filler(shift + end - 1, 1))
+                .await?;
+        }
+        Ok(await_replicas(partition, at).await?)
+    }
+
+    /// An empty topic with more partitions may have got records just before it was replaced.
+    async fn check_other_partitions(&self, source: &TopicImage) -> Result<(), String> {
+        let own = self.restore.ends.len();
+        if self.restore.appended().is_none() || source.partitions.len() <= own {
+            return Ok(());
+        }
+        let all = self.tier.broker.trash_offsets(source).await;
+        let all = all.ok_or("a leader of the replaced topic does not answer")?;
+        match all[own..].iter().all(|it| it.visible_start == it.log_end) {
+            true => Ok(()),
+            false => Err("the replaced topic has got records in partitions that this one lacks; delete this topic, and restore both under different names".into()),
+        }
+    }
+
+    async fn download(&self, plan: &TopicPlan, partition: &Arc<Partition>) -> Result<(), String> {
+        let objects = self.tier.objects().map_err(|error| error.to_string())?;
+        let planned = plan.partitions.get(partition.name().partition as usize);
+        let planned = planned.ok_or("the backup does not have this partition")?;
+        let mut at = offsets_of(partition).await?;
         let mut pieces = planned.batches(objects, at.log_end);
         while let Some(piece) = pieces.next().await {
             let Piece {
@@ -91,26 +191,30 @@ impl Job {
                 error => error.to_string(),
             })?;
             if let Some(path) = skipped {
-                self.report_gap(&partition, &path);
+                self.report_gap(partition, &path);
             }
             self.tier.pace_download(records.len()).await;
             // Followers would otherwise fall behind, and leave the ISR.
-            await_replicas(&partition, at).await?;
-            at = self.append(&partition, at, records).await?;
+            await_replicas(partition, at).await?;
+            let translated = blocking(move || batches::translate(&records, at.log_end)).await;
+            let records = translated.map_err(|offset| {
+                format!("the batch at offset {offset} is damaged in the backup")
+            })?;
+            at = self.append(partition, at, records).await?;
         }
         if at.log_end < planned.end {
             at = self
-                .append(&partition, at, filler(planned.end - 1, 1))
+                .append(partition, at, filler(planned.end - 1, 1))
                 .await?;
         }
-        await_replicas(&partition, at).await?;
-        let stable_end = offsets_of(&partition).await?.stable_end;
+        await_replicas(partition, at).await?;
+        let stable_end = offsets_of(partition).await?.stable_end;
         if stable_end < at.log_end {
             return Err(format!(
                 "the backup has no marker for the transaction at offset {stable_end}"
             ));
         }
-        Ok(leader_epoch)
+        Ok(())
     }
 
     fn report_gap(&self, partition: &Partition, path: &str) {
@@ -138,13 +242,10 @@ impl Job {
         &self,
         partition: &Arc<Partition>,
         at: MirrorOffsets,
-        piece: Bytes,
+        records: Bytes,
     ) -> Result<MirrorOffsets, String> {
         let (partition, now) = (partition.clone(), self.tier.broker.record_time());
         blocking(move || {
-            let records = batches::translate(&piece, at.log_end).map_err(|offset| {
-                format!("the batch at offset {offset} is damaged in the backup")
-            })?;
             let appended = partition.append_as_mirror(at.led_since, at.log_end, &records, now);
             appended.map_err(|error| error.to_string())
         })

@@ -1,4 +1,4 @@
-//! Restores a topic into the running cluster (decision 0064).
+//! Restores a topic into the running cluster, from the [trash] or the bucket (decisions 0082 and 0064).
 //!
 //! The node that gets the [request](requests) finds the topic in the bucket, and has the controller create it.
 //! Each leader then [copies](copy) its partitions, and that of partition 0 also the offsets of groups. The
@@ -7,7 +7,9 @@
 mod batches;
 mod copy;
 mod requests;
+mod room;
 mod rules;
+mod trash;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
@@ -117,9 +119,7 @@ impl Tier {
         let concerns = running.filter_map(|(id, restore)| {
             let name = &image.topic_by_id(id)?.name;
             let concern = Concern {
-                problem: format!(
-                    "Topic {name} is being restored from the backup, and its clients wait."
-                ),
+                problem: format!("Topic {name} is being restored, and its clients wait."),
                 advice: format!(
                     "`klamm topic restore {} --as {name}` shows the progress.",
                     restore.source
@@ -159,7 +159,10 @@ impl Tier {
             let name = &image.topic_by_id(id)?.name;
             let concern = Concern {
                 problem: self.restore_problem(id, name)?,
-                advice: format!("The node keeps trying. Meanwhile, clients of the topic wait, and no restore point expires. To give the restore up, run `klamm topic delete {name}`."),
+                advice: format!("The node keeps trying. Meanwhile, clients of the topic wait{}. To cancel the restore, run `klamm topic delete {name}`.{}",
+                    if self.has_bucket(image) { ", and no restore point expires" } else { "" },
+                    if image.is_appended_to(id) { " Then restore both topics from the trash, each with --at and --as." } else { "" },
+                ),
             };
             Some((name.to_string(), concern))
         });

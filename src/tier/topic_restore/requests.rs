@@ -2,38 +2,29 @@
 
 use std::collections::HashSet;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
-use super::rules::{self, refused};
-use crate::restore::{
-    Found, Origin, PlannedPartition, RestoreError, RestoreOptions, TopicPlan, check_room,
-};
+use super::room::NODE_TIMEOUT;
+use super::rules::{self, InTrash, refused, settings};
+use crate::restore::{Found, Origin, PlannedPartition, RestoreError, RestoreOptions, TopicPlan};
 use crate::{CONTROLLER_TIMEOUT, Tier};
-use klamm_base::config::{Overrides, TopicConfig};
-use klamm_base::ids::{BrokerId, TopicId};
-use klamm_base::metadata::{MetadataImage, ReplicaGoal, TopicImage};
+use klamm_base::config::TopicConfig;
+use klamm_base::ids::TopicId;
+use klamm_base::metadata::restores::RestoreOrigin;
+use klamm_base::metadata::{MetadataImage, TopicImage};
 use klamm_base::tasks::{blocking, join_all};
 use klamm_base::{ApiError, ErrorCode};
 use klamm_broker::restores::Restores;
 use klamm_controller::ControllerHandle;
-use klamm_protocol::links::Setting;
-use klamm_protocol::peer::{Purpose, VERSION};
 use klamm_protocol::restores::{
     BeginRestoreRequest, DescribeRestoreRequest, DescribeRestoreResponse, RestoreTopicRequest,
-    RestoreTopicResponse,
+    RestoreTopicResponse, Scope,
 };
 
-/// A node that takes longer is left out, so that it does not delay the others.
-const NODE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a request waits for the last uploads of a deleted topic, before its sender hears of them.
-const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
 /// A restore appends whole parts.
 const ROOM_IF_TIERED: u64 = 16 << 20;
-const CLOSING_POLL: Duration = Duration::from_millis(50);
-const MORE_ROOM: &str = "free some space, choose fewer replicas with --replicas, or keep the records in the bucket with --config local.retention.ms=1h. The files of a deleted topic go after a minute";
 
 struct Entrance(Weak<Tier>);
 
@@ -54,11 +45,6 @@ impl Restores for Entrance {
         let tier = self.0.upgrade().ok_or(ErrorCode::NotController);
         Box::pin(async move { tier?.describe_restore(&request).await })
     }
-}
-
-fn settings(configs: Overrides) -> Vec<Setting> {
-    let all = configs.into_iter();
-    all.map(|(key, value)| Setting { key, value }).collect()
 }
 
 fn failed(error: RestoreError) -> ApiError {
@@ -127,11 +113,55 @@ impl Tier {
         request: &RestoreTopicRequest,
     ) -> Result<RestoreTopicResponse, ApiError> {
         let _ = timeout(CONTROLLER_TIMEOUT, self.broker.catch_up()).await;
-        let image = Arc::<MetadataImage>::clone(&self.broker.metadata.image());
-        let registry_topic = self.broker.config().http.registry_topic.clone();
-        if let Some(topic_id) = rules::check_names(&image, request, &registry_topic)? {
-            return Ok(continued(&image, topic_id));
+        let image = &Arc::<MetadataImage>::clone(&self.broker.metadata.image());
+        if let Some(topic_id) = rules::running_restore(image, request) {
+            return Ok(continued(image, topic_id));
         }
+        let in_trash = rules::find_in_trash(image, request, |it| {
+            self.retention_change(image, it).is_some()
+        });
+        let registry_topic = self.broker.config().http.registry_topic.clone();
+        let checked = rules::check_names(image, request, in_trash, &registry_topic);
+        if in_trash.is_none() && !self.has_bucket(image) {
+            let is_taken = |error: &ApiError| {
+                error.code == ErrorCode::TopicAlreadyExists && !rules::is_repeated(image, request)
+            };
+            return Err(checked
+                .err()
+                .filter(|it| !is_taken(it))
+                .unwrap_or_else(|| rules::not_found(image, request)));
+        }
+        checked?;
+        let begun = match in_trash {
+            Some(InTrash::Topic(topic, deleted)) => {
+                self.restore_deleted_topic(controller, image, request, (topic, deleted))
+                    .await
+            }
+            Some(InTrash::Records(topic)) if request.name == request.source => {
+                self.restore_deleted_records(controller, request, topic)
+                    .await
+            }
+            Some(InTrash::Records(topic)) => {
+                self.copy_with_deleted_records(controller, image, request, topic)
+                    .await
+            }
+            None => self.restore_from_bucket(controller, image, request).await,
+        };
+        let _ = timeout(CONTROLLER_TIMEOUT, self.broker.catch_up()).await;
+        begun.or_else(|error| match error.code {
+            ErrorCode::InvalidUpdateVersion => {
+                Ok(rules::waiting(error.message.unwrap_or_default()))
+            }
+            _ => Err(error),
+        })
+    }
+
+    async fn restore_from_bucket(
+        &self,
+        controller: &ControllerHandle,
+        image: &MetadataImage,
+        request: &RestoreTopicRequest,
+    ) -> Result<RestoreTopicResponse, ApiError> {
         let objects = self.objects().map_err(|why| {
             refused(format!(
                 "Node {} cannot read a backup: {why}.",
@@ -145,36 +175,16 @@ impl Tier {
             ..RestoreOptions::at(request.at_ms, self.broker.record_time()).map_err(failed)?
         };
         let takes_own_name = request.replaces && request.name == *source;
-        let found = Found::read(objects, &image, source, options, takes_own_name).await;
+        let found = Found::read(objects, image, source, options, takes_own_name).await;
         let found = found.map_err(failed)?;
-        let deleted = match found.origin {
-            Origin::Deleted(id) => Some(id),
-            Origin::Snapshot(..) => None,
-        };
-        let Some(rooms) = self.rooms_after_closing(deleted).await else {
-            return Ok(RestoreTopicResponse {
-                error_code: ErrorCode::InvalidRequest.code(),
-                error_message: format!(
-                    "The nodes are still uploading the end of {source}, or wait for its open transactions. `klamm cluster status` shows whether uploads fail, and `klamm transaction list` the transactions."
-                ),
-                is_closing: true,
-                ..RestoreTopicResponse::default()
-            });
-        };
-        let plan = found
-            .plan(objects, &image, source, request.accepts_missing)
-            .await;
+        let plan = found.plan(objects, image, request.accepts_missing).await;
         let plan = plan.map_err(failed)?;
         let planned = &plan.partitions;
         check_complete(request, planned)?;
         let configs = rules::new_configs(plan.configs.clone(), request);
-        let nodes = image
-            .staying_brokers()
-            .filter(|it| image.is_active(it.id))
-            .count();
-        let goal = plan
-            .replica_goal
-            .unwrap_or_else(|| ReplicaGoal::assumed(plan.replicas));
+        let present = image.topic(&request.name);
+        // The groups still read the original, and would only seem to lag in the copy.
+        let is_without_groups = request.name != *source && image.topic(source).is_some();
         let mut begin = BeginRestoreRequest {
             name: request.name.clone(),
             source: source.clone(),
@@ -183,17 +193,17 @@ impl Tier {
             last_snapshot: plan.last_snapshot as i64,
             starts: planned.iter().map(|it| it.start).collect(),
             ends: planned.iter().map(|it| it.end).collect(),
-            replication_factor: match request.replicas {
-                0 => plan.replicas.min(nodes.max(1)) as i16,
-                chosen => chosen,
-            },
+            replication_factor: rules::replication_factor(request),
             configs: settings(configs.clone()),
             has_members: false,
             is_dry_run: true,
             replaces: request.replaces,
             accepts_missing: request.accepts_missing,
-            is_of_deleted: deleted.is_some(),
-            replica_goal: ReplicaGoal::code((request.replicas == 0).then_some(goal)),
+            is_of_deleted: matches!(found.origin, Origin::Deleted(_)),
+            scope: plan.scope as i8,
+            replaced_id: present.map(|it| it.id).unwrap_or_default(),
+            read_to: Vec::new(),
+            is_without_groups,
         };
         // The controller validates the configs, which must precede their use here.
         let mut begun = controller.begin_restore(begin.clone()).await?;
@@ -203,20 +213,19 @@ impl Tier {
         if config.is_tiered() && image.own_claim().is_some() {
             bytes = bytes.min(ROOM_IF_TIERED);
         }
-        check_room(bytes, begun.replicas as usize, &rooms, MORE_ROOM).map_err(failed)?;
-        let replaces = request.replaces && image.topic(&request.name).is_some();
-        if let Some(why) = self.upload_failure().filter(|_| replaces) {
-            return Err(refused(format!(
-                "The present topic {} might be lost, because uploads fail: {why}. Restore the backup beside it with --as NAME, or delete the topic first.",
-                request.name
-            )));
+        self.check_room(bytes, begun.replicas).await?;
+        let mut replaced_offsets = 0;
+        if let Some(present) = present {
+            let counted = self.broker.trash_offsets(present).await;
+            replaced_offsets = counted.map_or(-1, |all| {
+                all.iter().map(|it| it.log_end - it.visible_start).sum()
+            });
         }
         if !request.is_dry_run {
             let had_name = request.name == *source || request.replaces;
             begin.has_members = had_name && self.may_have_members().await;
             begin.is_dry_run = false;
             begun = controller.begin_restore(begin).await?;
-            let _ = timeout(CONTROLLER_TIMEOUT, self.broker.catch_up()).await;
         }
         Ok(RestoreTopicResponse {
             topic_id: begun.topic_id,
@@ -225,71 +234,11 @@ impl Tier {
             exceeds_retention_bytes: planned
                 .iter()
                 .any(|it| rules::is_too_large(&config, it.bytes())),
-            replaces,
+            replaces: present.is_some(),
+            replaced_offsets,
+            is_without_groups,
             ..findings(&plan, &found)
         })
-    }
-
-    /// The room of each node. `None` while one of them may still upload the end of the `deleted` topic.
-    async fn rooms_after_closing(&self, deleted: Option<TopicId>) -> Option<Vec<u64>> {
-        let deadline = Instant::now() + CLOSING_TIMEOUT;
-        let request = DescribeRestoreRequest {
-            topic_id: deleted.unwrap_or_default(),
-            is_local: true,
-            is_before: true,
-        };
-        loop {
-            let image = Arc::clone(&self.broker.metadata.image());
-            let nodes = image
-                .brokers()
-                .values()
-                .filter(|it| !it.fenced && it.holds_partitions());
-            let answers = join_all(nodes.map(async |node| {
-                if node.id == self.broker.id {
-                    return Some(self.state_before_restore(request.topic_id).await);
-                }
-                self.ask_about_restore(node.id, &request).await
-            }))
-            .await;
-            // A node that stays silent is fenced within seconds.
-            let has_ended = |answer: &Option<DescribeRestoreResponse>| {
-                answer.as_ref().is_some_and(|it| !it.is_closing)
-            };
-            if deleted.is_none() || answers.iter().all(has_ended) {
-                let rooms = answers
-                    .into_iter()
-                    .map(|answer| u64::try_from(answer?.room).ok());
-                return Some(rooms.map(|room| room.unwrap_or(u64::MAX)).collect());
-            }
-            if Instant::now() >= deadline {
-                return None;
-            }
-            sleep(CLOSING_POLL).await;
-        }
-    }
-
-    async fn state_before_restore(&self, source_id: TopicId) -> DescribeRestoreResponse {
-        // A closing is known before the metadata shows the deletion.
-        let has_topic = self
-            .broker
-            .metadata
-            .image()
-            .topic_by_id(source_id)
-            .is_some();
-        let is_closing = has_topic || self.is_closing(source_id);
-        let broker = self.broker.clone();
-        let room = blocking(move || broker.replicas.logs.background_room()).await;
-        DescribeRestoreResponse {
-            is_closing,
-            room: room.map_or(-1, |room| room as i64),
-            ..DescribeRestoreResponse::default()
-        }
-    }
-
-    async fn may_have_members(&self) -> bool {
-        let listing = async { self.topic_restores.client.get()?.list_groups().await.ok() };
-        let groups = timeout(NODE_TIMEOUT, listing).await.ok().flatten();
-        groups.is_none_or(|all| all.iter().any(|it| it.state != "Empty"))
     }
 
     async fn describe_restore(
@@ -298,14 +247,21 @@ impl Tier {
     ) -> Result<DescribeRestoreResponse, ApiError> {
         let topic_id = request.topic_id;
         if request.is_before {
-            return Ok(self.state_before_restore(topic_id).await);
+            return Ok(self.own_room().await);
         }
-        if self.broker.metadata.image().restore_of(topic_id).is_none() {
-            let _ = timeout(NODE_TIMEOUT, self.broker.catch_up()).await;
-        }
+        let catching_up = async {
+            self.broker.catch_up().await;
+            self.broker
+                .metadata
+                .wait_until(|it| it.offset() >= request.metadata_offset)
+                .await;
+        };
+        let _ = timeout(NODE_TIMEOUT, catching_up).await;
         let image = Arc::<MetadataImage>::clone(&self.broker.metadata.image());
-        let found = image.topic_by_id(topic_id).zip(image.restore_of(topic_id));
-        let (topic, restore) = found.ok_or(ErrorCode::UnknownTopicId)?;
+        let topic = image
+            .live_topic(topic_id)
+            .ok_or(ErrorCode::UnknownTopicId)?;
+        let restore = image.restore_of(topic_id).filter(|it| !it.is_complete());
         let skipped = self
             .topic_restores
             .skipped
@@ -314,7 +270,7 @@ impl Tier {
             .map_or(0, HashSet::len);
         let mut all = DescribeRestoreResponse {
             skipped_objects: skipped as i32,
-            is_complete: restore.is_complete(),
+            is_complete: restore.is_none(),
             copied: self.copied_here(topic.clone()).await,
             problems: self
                 .restore_problem(topic_id, &topic.name)
@@ -327,6 +283,7 @@ impl Tier {
         }
         let local = DescribeRestoreRequest {
             is_local: true,
+            metadata_offset: image.offset(),
             ..request.clone()
         };
         let others = image
@@ -341,7 +298,7 @@ impl Tier {
             all.skipped_objects += part.skipped_objects;
             all.problems.extend(part.problems);
         }
-        let mut pending = restore.pending.iter();
+        let mut pending = restore.into_iter().flat_map(|it| &it.pending);
         if let Some(number) =
             pending.find(|it| topic.partition(**it).is_some_and(|it| !it.has_leader()))
         {
@@ -364,24 +321,6 @@ impl Tier {
         })
         .await
     }
-
-    async fn ask_about_restore(
-        &self,
-        node: BrokerId,
-        request: &DescribeRestoreRequest,
-    ) -> Option<DescribeRestoreResponse> {
-        let asking = async {
-            let connection = self
-                .broker
-                .peers
-                .connection(node, Purpose::Repair)
-                .await
-                .ok()?;
-            connection.send_version(request, VERSION).await.ok()
-        };
-        let response = timeout(NODE_TIMEOUT, asking).await.ok().flatten();
-        response.filter(|response| response.error_code == 0)
-    }
 }
 
 /// The response for a restore that runs already.
@@ -392,6 +331,11 @@ fn continued(image: &MetadataImage, topic_id: TopicId) -> RestoreTopicResponse {
     RestoreTopicResponse {
         topic_id,
         is_continued: true,
+        scope: match restore.origin {
+            RestoreOrigin::Bucket => Scope::Point,
+            RestoreOrigin::Trash { .. } => Scope::TrashedTopic,
+            RestoreOrigin::Copy => Scope::Copy,
+        } as i8,
         at_ms: restore.at_ms,
         partitions: restore.ends.len() as i32,
         replicas: topic

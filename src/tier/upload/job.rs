@@ -42,8 +42,6 @@ pub struct Job {
     /// The partition in the oldest restore point; `None` while nothing may be deleted.
     pub oldest: Option<Arc<Uploads>>,
     pub sweep: Option<Sweep>,
-    /// Its topic is deleted, so only its log remembers the commits.
-    pub is_closed: bool,
 }
 
 /// What `klamm backup purge` asks of a leader.
@@ -207,15 +205,6 @@ impl Job {
         uploads: Uploads,
         deleted_before: Offset,
     ) -> Result<(), JobError> {
-        if self.is_closed {
-            let (partition, start) = (
-                self.partition.clone(),
-                deleted_before.max(state.deleted_before),
-            );
-            let noting =
-                move || partition.with_log(|log| log.set_uploads(Some(&Arc::new(uploads)), start));
-            return blocking(noting).await.ok_or(JobError::Changed);
-        }
         let commit = UploadCommit {
             topic_id: self.folder.topic_id,
             partition: self.folder.partition,

@@ -4,7 +4,6 @@
 //! Invariants: a partition has one job at a time, and the parts of all jobs fit into [`PART_MEMORY`], unless a
 //! single batch is larger than a part.
 
-mod closed;
 mod commits;
 mod coverage;
 mod cutter;
@@ -296,7 +295,6 @@ impl Tier {
             coverage: led.coverage.clone(),
             oldest: self.oldest_uploads(folder, led),
             sweep: led.sweep,
-            is_closed: false,
         };
         let has_work = job.must_list || led.has_work(job.at);
         let done = Done {

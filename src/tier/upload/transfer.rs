@@ -115,9 +115,6 @@ impl Job {
     /// Otherwise, a power failure could leave a log that is shorter than its uploads, or that lacks the markers
     /// of their transactions.
     async fn flush(&self, state: &UploadState) -> Result<(), JobError> {
-        if self.is_closed {
-            return Ok(());
-        }
         let (deadline, mut durable_end) = (Instant::now() + FLUSH_TIMEOUT, state.durable_end);
         if durable_end < state.high_watermark {
             let partition = self.partition.clone();

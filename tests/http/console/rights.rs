@@ -58,6 +58,9 @@ fn every_route_checks_rights() {
     ] {
         at.ok(&format!("{line} {login}"));
     }
+    admin.create("bonuses", 1);
+    at.ok_with("a\n", &format!("produce bonuses {login}"));
+    at.ok(&format!("topic delete bonuses {login}"));
     admin.create("jobs", 1);
     at.ok_with("a\nb\n", &format!("produce jobs {login}"));
     at.ok(&format!(
@@ -128,6 +131,8 @@ fn every_route_checks_rights() {
         ("POST", "group/redrive?name=workers", "", Refused),
         ("GET", "backup", "", Refused),
         ("GET", "topics/salaries/undo", "", Refused),
+        ("GET", "topics/salaries/restore", "", Refused),
+        ("GET", "trash", "", Hidden("bonuses")),
         ("POST", "restore-preview", restore, Refused),
         ("POST", "restore", restore, Refused),
         ("PUT", "user?name=x", r#""secret""#, Refused),

@@ -14,6 +14,7 @@ use super::clients::client::{Client, Recorder};
 use super::commands::{klamm, succeeds};
 use super::history::{Event, Loss};
 use super::machine::{Machine, data_dirs};
+use super::mistakes::Mistakes;
 use super::network::Network;
 use super::operations::Operations;
 use super::plan::{Flush, Operation, Plan, Workload};
@@ -77,6 +78,7 @@ pub struct Cluster {
     pub may_lack_metadata: bool,
     pub operator: Client,
     pub operations: Operations,
+    pub mistakes: Mistakes,
     pub time_limit: Timeout,
     /// For all nodes.
     pub settings: Vec<String>,
@@ -102,6 +104,7 @@ impl Cluster {
             network,
             operator: Client::new(&Rc::new(View::default()), recorder, plan.seed),
             operations: Operations::default(),
+            mistakes: Mistakes::default(),
             time_limit,
             settings,
             plan,
@@ -145,6 +148,13 @@ impl Cluster {
             "num.replica.fetchers={}",
             1 + u8::from(machine.id() == 2)
         ));
+        // Without a trash, DeleteRecords takes another path. The other plans have one.
+        if self.plan.has(Workload::Deletions)
+            && !self.plan.has_mistakes()
+            && !self.plan.has_bucket()
+        {
+            settings.push("log.trash.retention.ms=0".into());
+        }
         if self.plan.balances() {
             settings.extend(BALANCING.map(String::from));
         }
@@ -302,6 +312,15 @@ impl Cluster {
     }
 
     async fn check_whole(&mut self, copies: &[Machine]) -> Result<(), String> {
+        if self.mistakes.are_pending() {
+            // The following steps see only the topics that exist.
+            for n in 0..self.machines.len() {
+                if !self.machines[n].is_lost {
+                    self.start(n);
+                }
+            }
+            self.undo_mistakes().await?;
+        }
         if let Some(id) = self.operations.leaving {
             self.complete_removal(id).await?;
         }
@@ -320,6 +339,9 @@ impl Cluster {
             let options = self.options();
             self.operations.complete(&options).await?;
             return Err("the operations have only just ended".into());
+        }
+        if self.mistakes.are_pending() {
+            self.undo_mistakes().await?;
         }
         let without_plans = admin::check_no_plans(&mut self.operator).await;
         without_plans.map_err(|failure| failure.to_string())?;
@@ -425,6 +447,6 @@ impl Cluster {
     }
 }
 
-fn options_for(node: SocketAddr) -> String {
+pub fn options_for(node: SocketAddr) -> String {
     format!("--timeout 5 --bootstrap-server {node}")
 }

@@ -1,5 +1,5 @@
-//! Deletes topics at the end of a run, with records that have no backup yet and an open transaction, and restores
-//! them.
+//! Deletes topics at the end of a run, with an open transaction, and restores them. Sometimes a producer has created
+//! the topic again, and a node is killed while its records are appended.
 
 use std::rc::Rc;
 
@@ -10,23 +10,13 @@ use super::clients::client::{Client, Recorder};
 use super::clients::records::IdempotentProducer;
 use super::clients::transactions::{TransactionalProducer, VERSIONS};
 use super::cluster::Cluster;
-use super::commands::succeeds;
+use super::commands::{begin, succeeds};
 use super::history::{Outcome, Reading, Time, UndoneDeletion};
 use super::inspection::{self, Topics};
-use super::plan::{Partition, Topic};
+use super::plan::{Partition, Topic, Workload};
 use super::wire::partition_in;
 
-pub async fn undo_deletions(cluster: &Cluster) -> Result<(), String> {
-    // With the short delay of the run, a topic could expire before its restore begins.
-    let options = cluster.options();
-    let keep = async || {
-        let change = "--broker-defaults --add-config remote.log.delete.delay.ms=1h";
-        succeeds(format!("klamm config alter {change} {options}")).await
-    };
-    cluster
-        .time_limit
-        .until("the delay is raised", keep)
-        .await?;
+pub async fn undo_deletions(cluster: &mut Cluster) -> Result<(), String> {
     // The transactions also commit offsets of the plain topic.
     for topic in [Topic::Ledger, Topic::Plain] {
         if cluster.plan.topics().contains(&topic) {
@@ -60,10 +50,10 @@ async fn read_all(
     Ok(readings)
 }
 
-async fn undo_deletion(cluster: &Cluster, topic: Topic) -> Result<(), String> {
+async fn undo_deletion(cluster: &mut Cluster, topic: Topic) -> Result<(), String> {
     // The records of these clients come after the inspection, so they have a history of their own.
     let (time_limit, recorder) = (
-        &cluster.time_limit,
+        &cluster.time_limit.clone(),
         Rc::new(Recorder::new(&cluster.time_limit)),
     );
     let seed = cluster.operator.recorder.history().writes.len() as u64;
@@ -102,12 +92,17 @@ async fn undo_deletion(cluster: &Cluster, topic: Topic) -> Result<(), String> {
         time_limit.until("the topic is deleted", delete).await
     };
     tokio::try_join!(transaction, deletion)?;
-    succeeds(format!(
-        "klamm topic restore {} --config retention.ms=-1 {}",
-        topic.name(),
-        cluster.options()
-    ))
-    .await?;
+    let earlier_writes = recorder.history().writes.len();
+    let restore = format!(
+        "klamm topic restore {} --config retention.ms=-1",
+        topic.name()
+    );
+    // Records that are only in the bucket are not appended.
+    if cluster.plan.has_mistakes() && !cluster.plan.has(Workload::Tiering) {
+        replace(cluster, &mut writer, topic, &format!("{restore} --replace")).await?;
+    } else {
+        succeeds(format!("{restore} {}", cluster.options())).await?;
+    }
 
     for (earlier, restored) in before
         .into_iter()
@@ -115,16 +110,23 @@ async fn undo_deletion(cluster: &Cluster, topic: Topic) -> Result<(), String> {
     {
         let history = recorder.history();
         let mut acknowledged = earlier.committed;
+        let mut appended = Vec::new();
         for (id, write) in history.writes.iter().enumerate() {
             let is_aborted = write
                 .transaction
                 .is_some_and(|n| history.transactions[n].outcome == Outcome::Aborted);
             if write.partition == restored.partition && !is_aborted {
-                acknowledged.extend(write.offset.map(|offset| (offset, id)));
+                let records = if id < earlier_writes {
+                    &mut acknowledged
+                } else {
+                    &mut appended
+                };
+                records.extend(write.offset.map(|offset| (offset, id)));
             }
         }
         let undone = UndoneDeletion {
             acknowledged,
+            appended,
             restored,
         };
         cluster
@@ -135,4 +137,84 @@ async fn undo_deletion(cluster: &Cluster, topic: Topic) -> Result<(), String> {
             .push(undone);
     }
     Ok(())
+}
+
+/// Creates the deleted topic again, and writes to it. The `restore` then meets an open transaction, or a killed node.
+async fn replace(
+    cluster: &mut Cluster,
+    writer: &mut Client,
+    topic: Topic,
+    restore: &str,
+) -> Result<(), String> {
+    let (time_limit, name) = (cluster.time_limit.clone(), topic.name());
+    let shape = format!(
+        "--partitions 2 --replication-factor {} --if-not-exists",
+        cluster.plan.replicas
+    );
+    let create = async || {
+        succeeds(format!(
+            "klamm topic create {name} {shape} {}",
+            cluster.options()
+        ))
+        .await
+    };
+    time_limit
+        .until("the topic is created again", create)
+        .await?;
+    for partition in topic.partitions().flat_map(|it| [it; 3]) {
+        let mut producer = IdempotentProducer::new(partition);
+        let write = async || {
+            let result = producer.round(writer).await;
+            writer.refreshing(result).await
+        };
+        time_limit.until("a record is written", write).await?;
+    }
+    let mut transactional = TransactionalProducer::new(
+        writer.random.pick(&VERSIONS),
+        topic.partitions().collect(),
+        true,
+    );
+    if topic == Topic::Ledger {
+        transactional
+            .round(writer)
+            .await
+            .map_err(|it| it.to_string())?;
+    }
+    if topic == Topic::Ledger && writer.random.chance(2) {
+        let recorder = writer.recorder.clone();
+        let earlier = recorder.history().writes.len();
+        let is_written = || {
+            let history = recorder.history();
+            topic.partitions().all(|it| {
+                history.writes[earlier..]
+                    .iter()
+                    .any(|write| write.partition == it && write.offset.is_some())
+            })
+        };
+        let transaction = async {
+            transactional
+                .round(writer)
+                .await
+                .map_err(|it| it.to_string())
+        };
+        let restoring = async {
+            while !is_written() {
+                sleep(Time::from_millis(5)).await;
+            }
+            succeeds(format!("{restore} {}", cluster.options())).await
+        };
+        return tokio::try_join!(transaction, restoring).map(drop);
+    }
+    let interrupted = begin(&format!("{restore} {}", cluster.options()));
+    sleep(Time::from_millis(writer.random.below(150))).await;
+    let victim = writer.random.below(cluster.machines.len() as u64) as usize;
+    cluster.machines[victim].kill();
+    sleep(Time::from_millis(writer.random.below(2000))).await;
+    drop(interrupted);
+    cluster.start_all().await?;
+    let finish = async || match succeeds(format!("{restore} {}", cluster.options())).await {
+        Err(error) if !error.contains("is restored already") => Err(error),
+        _ => Ok(()),
+    };
+    time_limit.until("the restore ends", finish).await
 }

@@ -48,6 +48,8 @@ pub struct History {
     pub events: Vec<(Time, Event)>,
     /// From each failure until the cluster had healed, if it has.
     pub failures: Vec<Span>,
+    /// From each deletion by mistake until it was undone, if it was.
+    pub mistakes: Vec<Span>,
     /// When the clients had stopped and all transactions had ended.
     pub finished: Time,
     /// The end of the last days that the clocks have skipped.
@@ -79,6 +81,13 @@ pub struct History {
 }
 
 impl History {
+    /// Whether a topic or its records may have been in the trash at some time between these two.
+    pub fn has_mistake_in(&self, from: Time, to: Time) -> bool {
+        self.mistakes
+            .iter()
+            .any(|it| it.from <= to && it.until.is_none_or(|until| until >= from))
+    }
+
     /// Whether skipped days have made something from that time older than `limit`.
     pub fn is_older(&self, time: Time, limit: Duration) -> bool {
         time + limit <= self.skipped_to
@@ -244,6 +253,8 @@ pub struct Restore {
 pub struct UndoneDeletion {
     /// What was committed at the deletion, and in the transaction that was open then.
     pub acknowledged: Vec<(Offset, RecordId)>,
+    /// What was committed in the topic that had its name meanwhile.
+    pub appended: Vec<(Offset, RecordId)>,
     pub restored: Reading,
 }
 

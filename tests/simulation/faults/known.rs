@@ -37,7 +37,10 @@ pub fn plans() -> Vec<(Bug, Expected, Plan)> {
 /// The seed with which its plan shows a bug.
 pub fn seed_of(bug: Bug) -> u64 {
     match bug {
-        Bug::CursorMovesInRefill | Bug::DeletionBeforeCommit | Bug::LateMarker => 1,
+        Bug::CopyReplacesNode
+        | Bug::CursorMovesInRefill
+        | Bug::DeletionBeforeCommit
+        | Bug::LateMarker => 1,
         Bug::DeletionsBeforeOffsets | Bug::FollowerServesUncommitted | Bug::SharedProducerIds => 2,
         Bug::IncompleteProducerState => 19,
         Bug::KeyFreedEarly => 26,

@@ -14,6 +14,7 @@
 //! | `FAULTS_LINKS=1` | only the seeds with a link among them |
 //! | `FAULTS_BUCKETS=1` | only those with a bucket |
 //! | `FAULTS_JOBS=1` | only those whose share group has order by key and delivery times |
+//! | `FAULTS_TRASH=1` | only those with [`mistakes`] |
 //! | `FAULTS_DAYS=1` | only those in which the clocks skip days |
 //! | `FAULTS_AUDIT=1` | the seeds without a link get an [`audit`] log, and only kills and power failures |
 //! | `FAULTS_ONLY=Wipe,PowerAll` | only these [faults](generator::Fault) |
@@ -35,6 +36,7 @@ mod inspection;
 mod judge;
 mod known;
 mod machine;
+mod mistakes;
 mod names;
 mod network;
 mod operations;
@@ -60,8 +62,8 @@ use self::trial::{Trial, in_parallel, variants};
 use klamm_base::deliberate_bug::Bug;
 use klamm_simulator::child::seeds_in;
 
-/// A short seed of each kind: plain, with a bucket, about the network, and with a link.
-const DEFAULT_SEEDS: [u64; 4] = [4, 1, 58, 23];
+/// A short seed of each kind: plain, with a bucket, about the network, with a link, and with mistakes.
+const DEFAULT_SEEDS: [u64; 5] = [4, 1, 58, 23, 8];
 /// Any change of the code changes the timing of a seed. If it no longer shows its bug, this many follow it.
 const SPARE_SEEDS: u64 = 60;
 
@@ -82,6 +84,7 @@ fn seeds() {
     let only_buckets = is_set("FAULTS_BUCKETS");
     let only_jobs = is_set("FAULTS_JOBS");
     let only_days = is_set("FAULTS_DAYS");
+    let only_mistakes = is_set("FAULTS_TRASH");
     let skips_days = |plan: Plan| plan.steps.iter().any(|it| matches!(it, Step::SkipDays(_)));
     let with_audit = is_set("FAULTS_AUDIT");
     let is_wanted = |seed: &u64| {
@@ -89,6 +92,7 @@ fn seeds() {
             && (!only_links || generator::link::is_linked(*seed))
             && (!only_buckets || generator::has_bucket(*seed))
             && (!only_jobs || generator::plan(*seed, &allowed).has(plan::Workload::Jobs))
+            && (!only_mistakes || generator::plan(*seed, &allowed).has_mistakes())
             && (!only_days || skips_days(generator::plan(*seed, &allowed)))
     };
     assert_plans_pass(bug, |n| {

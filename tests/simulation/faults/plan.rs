@@ -128,6 +128,10 @@ impl Plan {
         self.has(Workload::Backup) || self.has(Workload::Tiering)
     }
 
+    pub fn has_mistakes(&self) -> bool {
+        self.steps.iter().any(|it| matches!(it, Step::Mistake(..)))
+    }
+
     pub fn has_right_clocks(&self) -> bool {
         !self.steps.iter().any(|it| matches!(it, Step::SetClock(..)))
     }
@@ -340,6 +344,14 @@ pub enum Operation {
     Remove,
 }
 
+/// A deletion that goes to the trash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Mistake {
+    Delete,
+    /// Deletes all records.
+    Trim,
+}
+
 /// A step that needs a stopped node kills it first. A step that does not apply has no effect, for
 /// example the start of a running node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -457,6 +469,10 @@ pub enum Step {
     AwaitMoves,
     /// Begins a command about a node. `Heal` kills it, and completes or undoes it.
     Begin(Operation, Nth),
+    /// `Heal` undoes it. No client needs to be served until then.
+    Mistake(Mistake, Topic),
+    /// Begins to restore the topics of all mistakes.
+    BeginUndo,
     Link(LinkStep),
     DisturbStore(Nth, Outage),
     /// Like [`Step::Serve`], for the clients that read no tiered topic.
@@ -478,7 +494,8 @@ impl Step {
         matches!(self, Aim(_) | Wait(_) | Linger(_) | AwaitUpkeep(_) | Serve | Heal | WriteBack)
             || matches!(self, Start(_) | Resume(_) | Stop(_) | Join | Begin(..) | Lead(_))
             || matches!(self, Reassign | Replicate | Crowd(_) | Relocate(_) | AwaitMoves)
-            // A slow disk is no failure.
+            || matches!(self, Mistake(..) | BeginUndo)
+// A slow disk is no failure.
             || matches!(self, SlowDown(_))
     }
 }

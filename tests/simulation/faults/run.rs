@@ -66,7 +66,9 @@ async fn run_alone(site: &mut Site, steps: &[Step]) -> Result<(), String> {
     if site.cluster.plan.has_bucket() {
         inspect_bucket(&site.cluster).await?;
         restore_points::inspect(&site.cluster).await?;
-        undo_deletions(&site.cluster).await?;
+    }
+    if site.cluster.plan.has_bucket() || site.cluster.plan.has_mistakes() {
+        undo_deletions(&mut site.cluster).await?;
     }
     Ok(())
 }

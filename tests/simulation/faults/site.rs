@@ -23,6 +23,7 @@ use klamm_base::random::Random;
 use klamm_tier::format::names::Folder;
 
 const SECTOR: usize = 512;
+const LATE_REQUESTS: Duration = Duration::from_millis(500);
 /// The longest wait of [`Step::AwaitMoves`].
 const MOVES_TIMEOUT: Duration = Duration::from_secs(4);
 /// Short, so that the next step comes right after the last move.
@@ -158,6 +159,8 @@ impl Site {
             }
             Step::FallBehind => self.fall_behind().await,
             Step::Expire => self.await_expiry().await?,
+            Step::Serve | Step::ServeOrStall | Step::ServeWithoutStore
+                if self.cluster.mistakes.are_pending() => {}
             Step::Serve => self.serve().await?,
             Step::Stall | Step::ServeOrStall => self.observe(step == Step::Stall).await?,
             Step::Heal => self.heal().await?,
@@ -336,6 +339,8 @@ impl Site {
                 let (id, options) = (self.id(n), self.cluster.options());
                 self.cluster.operations.begin(operation, id, &options);
             }
+            Step::Mistake(mistake, topic) => self.cluster.make_mistake(mistake, topic).await,
+            Step::BeginUndo => self.cluster.begin_undo(),
             Step::Replicate => self.replicate().await?,
             Step::DisturbStore(n, outage) => self.machine(n).change(|it| it.outage = Some(outage)),
             Step::ServeWithoutStore => self.serve_those(Clients::needs_no_store).await?,
@@ -412,6 +417,12 @@ impl Site {
 
     pub async fn heal(&mut self) -> Result<(), String> {
         self.cluster.heal().await?;
+        if self.cluster.mistakes.are_pending() {
+            // The request of a command that was killed may take effect only now.
+            sleep(LATE_REQUESTS).await;
+            self.cluster.heal().await?;
+        }
+        self.cluster.end_mistakes();
         let whole = self.now();
         self.serve().await?;
         self.cluster.machines.iter().for_each(Machine::write_back);

@@ -168,6 +168,11 @@ keys! {
         /// free space, retention deletes the oldest of them, even if a group has not read them.
         "log.retention.unread.min.free.percent" = "15" => unread_min_free_percent: i32 { between(1, 100), cluster_wide }
 
+        /// Time for which `klamm topic restore` can undo the deletion of a topic or of records, or a
+        /// lower retention. The data stays in the trash meanwhile, as long as the disks have 5 % more
+        /// free space than `log.retention.unread.min.free.percent`. 0 turns the trash off.
+        "log.trash.retention.ms" = "86400000" => trash_retention_ms: i64 { millis, at_least(0), cluster_wide }
+
         /// Largest size of the journal in each data directory. One write to
         /// the journal makes the new records of all partitions durable. klamm creates the file when
         /// a journal would save many flushes, and uses at most a sixteenth of the free disk space.

@@ -4,6 +4,7 @@ use super::keys;
 use crate::config::key::{Allowed, Synonym};
 use crate::config::mirror::Mirror;
 use crate::config::replicas::MinIsr;
+use crate::config::retention::TrashState;
 use crate::config::throttled_replicas::ThrottledReplicas;
 use crate::config::value::words;
 
@@ -273,6 +274,9 @@ keys! {
     combined |values| {
         /// No key: it comes from the metadata. Also set after a promotion.
         mirror: Option<Mirror> = None,
+
+        /// No key: it comes from the metadata.
+        trash: TrashState = TrashState::default(),
 
         /// `min.insync.replicas`. [`TopicConfig::resolve`] finds out whether it is derived.
         min_insync_replicas: MinIsr = MinIsr::Set(values.get("min.insync.replicas")),

@@ -170,8 +170,9 @@ impl Disk for RealDisk {
 
     fn space(&self, path: &Path) -> io::Result<Space> {
         let stat = rustix::fs::statvfs(path)?;
+        let reserved = stat.f_bfree.saturating_sub(stat.f_bavail);
         Ok(Space {
-            total: stat.f_blocks * stat.f_frsize,
+            total: stat.f_blocks.saturating_sub(reserved) * stat.f_frsize,
             free: stat.f_bavail * stat.f_frsize,
         })
     }

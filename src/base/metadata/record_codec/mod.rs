@@ -22,8 +22,8 @@ use self::partition::{
 use super::configs::{ConfigResource, ResourceType};
 use super::deleted_topics::DeletedTopic;
 use super::record::MetadataRecord;
-use super::replica_goal::ReplicaGoal;
 use super::restores::TopicRestore;
+use super::trash::TrashRecord;
 use super::uploads::Claim;
 use super::wire::{DecodeError, Reader, Writer};
 
@@ -57,13 +57,12 @@ mod kind {
     pub const DELETED_UPLOADS: u64 = 27;
     pub const TOPIC_RESTORE: u64 = 28;
     pub const DELETED_TOPIC: u64 = 29;
+    pub const TRASH: u64 = 30;
 }
 
 /// The tagged fields of BucketClaim.
 const KNOWN_SNAPSHOT: u64 = 0;
 const RESTORED_MS: u64 = 1;
-/// The tagged field of DeletedTopic.
-const REPLICA_GOAL: u64 = 0;
 
 /// All types are still at their first version.
 const VERSION: u64 = 0;
@@ -132,8 +131,7 @@ impl MetadataRecord {
             Self::DeletedTopic { topic_id, topic } => framed(kind::DELETED_TOPIC, &|w| {
                 w.uuid(*topic_id);
                 w.option(topic.as_deref(), |w, topic| topic.write(w));
-                let goal = ReplicaGoal::code(topic.as_ref().and_then(|it| it.replica_goal));
-                w.tagged(&[(REPLICA_GOAL, goal != 0, &|w| w.i64(goal.into()))]);
+                w.tagged(&[]);
             }),
             Self::DeletedUploads {
                 topic_id,
@@ -253,6 +251,7 @@ impl MetadataRecord {
                 w.tagged(&[]);
             }),
             Self::Balance(record) => framed(kind::BALANCE, &|w| write_balance(w, record)),
+            Self::Trash(record) => framed(kind::TRASH, &|w| record.write(w)),
             Self::NodeDefaults {
                 directory,
                 defaults,
@@ -270,7 +269,7 @@ impl MetadataRecord {
         let version = input.uvarint()?;
         let len = input.len(1)?;
         let r = &mut Reader::new(input.bytes(len)?);
-        if !(kind::CLAIM_CONTROLLER..=kind::DELETED_TOPIC).contains(&kind) {
+        if !(kind::CLAIM_CONTROLLER..=kind::TRASH).contains(&kind) {
             return Err(DecodeError::UnknownType(kind));
         }
         if version != VERSION {
@@ -323,17 +322,10 @@ impl MetadataRecord {
                 })?;
                 return finish(r, Self::BucketClaim(Arc::new(claim)));
             }
-            kind::DELETED_TOPIC => {
-                let (topic_id, mut topic) = (r.uuid()?, r.option(DeletedTopic::read)?);
-                r.tagged(|tag, r| {
-                    if let (REPLICA_GOAL, Some(topic)) = (tag, &mut topic) {
-                        topic.replica_goal = ReplicaGoal::from_code(r.i16()?);
-                    }
-                    Ok(())
-                })?;
-                let topic = topic.map(Arc::new);
-                return finish(r, Self::DeletedTopic { topic_id, topic });
-            }
+            kind::DELETED_TOPIC => Self::DeletedTopic {
+                topic_id: r.uuid()?,
+                topic: r.option(DeletedTopic::read)?.map(Arc::new),
+            },
             kind::DELETED_UPLOADS => Self::DeletedUploads {
                 topic_id: r.uuid()?,
                 deleted_ms: r.option(Reader::i64)?,
@@ -409,6 +401,7 @@ impl MetadataRecord {
             kind::DELEGATION_TOKEN => Self::DelegationToken(Arc::new(read_token(r)?)),
             kind::REMOVE_DELEGATION_TOKEN => Self::RemoveDelegationToken { id: r.text()? },
             kind::BALANCE => Self::Balance(read_balance(r)?),
+            kind::TRASH => Self::Trash(TrashRecord::read(r)?),
             kind::NODE_DEFAULTS => Self::NodeDefaults {
                 directory: r.uuid()?,
                 defaults: r.option(read_defaults)?.map(Arc::new),

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crate::metadata::partition::{Directories, PartitionChange, PartitionRegistration, Replicas};
+use crate::metadata::trash::Trim;
 use crate::metadata::uploads::Uploads;
 use crate::metadata::wire::{DecodeError, Reader, Writer};
 
@@ -13,6 +14,22 @@ fn write_replicas(w: &mut Writer<'_>, replicas: &[i32]) {
 
 fn read_replicas(r: &mut Reader<'_>) -> Result<Replicas, DecodeError> {
     r.list(1, Reader::i32)
+}
+
+fn write_trims(w: &mut Writer<'_>, trims: &[Trim]) {
+    w.list(trims, |w, trim| {
+        w.i64(trim.before);
+        w.i64(trim.time);
+    });
+}
+
+fn read_trims(r: &mut Reader<'_>) -> Result<Vec<Trim>, DecodeError> {
+    r.list(2, |r| {
+        Ok(Trim {
+            before: r.i64()?,
+            time: r.i64()?,
+        })
+    })
 }
 
 mod tag {
@@ -28,6 +45,8 @@ mod tag {
     pub const DELETED_BEFORE: u64 = 9;
     pub const UPLOADS: u64 = 10;
     pub const SUCCESSORS: u64 = 11;
+    pub const TRIMS: u64 = 12;
+    pub const RENAMED_IN: u64 = 13;
 }
 
 pub fn write_partition(w: &mut Writer<'_>, p: &PartitionRegistration) {
@@ -60,6 +79,12 @@ pub fn write_partition(w: &mut Writer<'_>, p: &PartitionRegistration) {
         (tag::SUCCESSORS, !p.successors().is_empty(), &|w| {
             write_replicas(w, p.successors())
         }),
+        (tag::TRIMS, !p.trims().is_empty(), &|w| {
+            write_trims(w, p.trims())
+        }),
+        (tag::RENAMED_IN, p.renamed_in() != 0, &|w| {
+            w.i64(p.renamed_in().into())
+        }),
     ]);
 }
 
@@ -75,6 +100,7 @@ pub fn read_partition(r: &mut Reader<'_>) -> Result<PartitionRegistration, Decod
     let (mut elr, mut last_known_elr, mut adding, mut removing) = Default::default();
     let mut successors = Replicas::new();
     let mut recovering = false;
+    let (mut trims, mut renamed_in) = (Vec::new(), 0);
     r.tagged(|tag, field| {
         match tag {
             tag::RECOVERING => recovering = field.bool()?,
@@ -84,6 +110,8 @@ pub fn read_partition(r: &mut Reader<'_>) -> Result<PartitionRegistration, Decod
             tag::REMOVING => removing = read_replicas(field)?,
             tag::DELETED_BEFORE => p.deleted_before = field.i64()?,
             tag::SUCCESSORS => successors = read_replicas(field)?,
+            tag::TRIMS => trims = read_trims(field)?,
+            tag::RENAMED_IN => renamed_in = field.i32()?,
             tag::UPLOADS => p.set_uploads(Some(Arc::new(Uploads::read(field)?))),
             _ => {}
         }
@@ -92,6 +120,7 @@ pub fn read_partition(r: &mut Reader<'_>) -> Result<PartitionRegistration, Decod
     p.recovering = recovering;
     p.set_rare(elr, last_known_elr, adding, removing);
     p.set_successors(successors);
+    p.set_trash(trims, renamed_in);
     Ok(p)
 }
 
@@ -135,6 +164,9 @@ pub fn write_partition_change(w: &mut Writer<'_>, c: &PartitionChange) {
             c.successors.is_some(),
             &replicas(&c.successors),
         ),
+        (tag::TRIMS, c.trims.is_some(), &|w| {
+            write_trims(w, c.trims.as_deref().unwrap_or_default())
+        }),
     ]);
 }
 
@@ -157,6 +189,7 @@ pub fn read_partition_change(r: &mut Reader<'_>) -> Result<PartitionChange, Deco
             tag::DELETED_BEFORE => c.deleted_before = Some(field.i64()?),
             tag::UPLOADS => c.uploads = Some(Arc::new(Uploads::read(field)?)),
             tag::SUCCESSORS => c.successors = Some(read_replicas(field)?),
+            tag::TRIMS => c.trims = Some(read_trims(field)?),
             tag::DIRECTORIES => c.directories = Some(field.list(16, Reader::uuid)?),
             _ => {}
         }

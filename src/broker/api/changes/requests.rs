@@ -203,6 +203,16 @@ changes! {
         }
         _ => {}
     };
+    // The key is what must not be kept. The node that the client has asked records the change.
+    EraseRequest, |asked, changed| if asked.local_at.is_none() || changed.session.node().is_none() {
+        let ends = joined(asked.partitions.iter().map(|it| format!("{} before {}", it.partition, it.before)));
+        match (&asked.key, asked.partitions.is_empty()) {
+            (None, true) => changed.add_with(Delete, Topic, &asked.topic, "erase the deleted topics"),
+            (None, false) => changed.add_with(Delete, Topic, &asked.topic, &format!("erase partition {ends}")),
+            (Some(_), false) => changed.add_with(Delete, Topic, &asked.topic, "erase a key"),
+            (Some(_), true) => {}
+        }
+    };
     RestoreTopicRequest, |asked, changed| if !asked.is_dry_run {
         let replaces = if asked.replaces { ", replacing it" } else { "" };
         changed.add("topic", &asked.name, &format!("from {}{replaces}", asked.source));
@@ -264,7 +274,7 @@ impl Changed<'_> {
     fn add_balance(&mut self, action: balance::Action, asked: &BalanceRequest) {
         let rule = self.rule(Alter, Cluster, CLUSTER_NAME);
         let image = self.session.broker.metadata.image();
-        let topic = |id| match image.topic_by_id(id) {
+        let topic = |id| match image.live_topic(id) {
             Some(topic) => Resource::new("topic", &topic.name),
             None => Resource::new("topic", &uuid64::to_string(id)),
         };
@@ -308,7 +318,7 @@ impl Change for DeleteTopicsRequest {
             changed.add_with(Delete, Topic, name, "");
         }
         for topic in &self.topics {
-            match (&topic.name, image.topic_by_id(topic.topic_id)) {
+            match (&topic.name, image.live_topic(topic.topic_id)) {
                 (Some(name), _) => changed.add_with(Delete, Topic, name, ""),
                 (None, Some(found)) => changed.add_with(Delete, Topic, &found.name, ""),
                 (None, None) => changed.add_with(

@@ -22,6 +22,7 @@ use crate::api::session::Context;
 use klamm_base::ErrorCode;
 use klamm_base::ids::TopicPartition;
 use klamm_base::tasks::{blocking, catching};
+use klamm_base::topic_name::is_trash_name;
 use klamm_protocol::log_dirs::{CompactionLag, FullDisk};
 use klamm_storage::cleaner::CleanerLag;
 use klamm_storage::{FutureLog, LogShared};
@@ -72,9 +73,10 @@ fn describe(
             .collect()
     });
     let is_asked_for = |TopicPartition { topic, partition }: &TopicPartition| {
-        asked
-            .as_ref()
-            .is_none_or(|asked| asked.contains(&(&**topic, *partition)))
+        !is_trash_name(topic)
+            && asked
+                .as_ref()
+                .is_none_or(|asked| asked.contains(&(&**topic, *partition)))
     };
     let logs = &broker.replicas.logs;
     let mut futures = logs.future_logs();

@@ -323,7 +323,7 @@ impl PendingResponse {
         failed: &HashMap<Arc<str>, ErrorCode>,
     ) -> MetadataResponseTopic {
         if !asked.topic_id.is_nil() {
-            return match image.topic_by_id(asked.topic_id) {
+            return match image.live_topic(asked.topic_id) {
                 Some(topic) if !session.may(Describe, Topic, &topic.name) => {
                     self.refused(ErrorCode::TopicAuthorizationFailed, None, asked.topic_id)
                 }

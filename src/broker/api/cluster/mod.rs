@@ -18,5 +18,6 @@ pub mod metadata;
 pub mod push_telemetry;
 pub mod raft_voter;
 pub mod restores;
+pub mod trash;
 pub mod unregister_broker;
 pub mod update_features;

@@ -3,6 +3,8 @@
 //!
 //! - v2: flexible
 //!
+//! The records go to the trash (decision 0082), except those that Kafka Streams purges.
+//!
 //! Offset −1 means the high watermark. The response has the low watermark: the lowest log start
 //! offset of the in-sync replicas. It is sent when that has reached the offset. Kafka waits for all
 //! running replicas, so one with a full disk would prevent the deletion that makes room.
@@ -21,7 +23,7 @@ use kafka_protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::warn;
 
 use crate::Broker;
@@ -32,17 +34,24 @@ use crate::replication::deletions::{self, Deletions};
 use klamm_base::ErrorCode;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::events::{Actor, Event, Kind};
-use klamm_base::ids::{LeaderEpoch, Offset};
+use klamm_base::ids::Offset;
 use klamm_base::metadata::access::AclOperation::Delete;
 use klamm_base::metadata::access::AclResourceType::Topic;
 use klamm_base::tasks::blocking;
 use klamm_base::words::plural;
-use klamm_replica::partition::Partition;
+use klamm_replica::partition::{NewStart, Partition};
 use klamm_replica::waiters::Signal;
-use klamm_storage::{LogDirectory, LogManager};
+use klamm_storage::{Log, LogDirectory, LogManager};
 
 /// Interval at which a waiting request notices that a follower no longer counts.
 const RECHECK: Duration = Duration::from_millis(500);
+
+/// A disk that takes longer must not prevent the deletion.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+const FLUSH_POLL: Duration = Duration::from_millis(2);
+
+/// Kafka Streams deletes the records of these topics as soon as it has processed them.
+const REPARTITION_SUFFIX: &str = "-repartition";
 
 /// A result, with what has to happen before it is true.
 type Deleted = (DeleteRecordsPartitionResult, Option<Unfinished>);
@@ -52,8 +61,7 @@ struct Unfinished {
     partition: Arc<Partition>,
     count: i64,
     directory: Arc<LogDirectory>,
-    /// The leader epoch and the offset for the metadata.
-    for_metadata: Option<(LeaderEpoch, Offset)>,
+    for_metadata: Option<NewStart>,
 }
 
 /// A partition of the request, unless the client may not delete its records.
@@ -87,7 +95,13 @@ fn delete_all(
 ) -> Reply<DeleteRecordsResponse> {
     let mut topics: Vec<(_, Vec<Deleted>)> = topics
         .into_iter()
-        .map(|(name, asked)| (name, asked.into_iter().map(delete).collect()))
+        .map(|(name, asked)| {
+            let for_trash = broker.has_trash() && !name.ends_with(REPARTITION_SUFFIX);
+            (
+                name,
+                asked.into_iter().map(|it| delete(it, for_trash)).collect(),
+            )
+        })
         .collect();
     // The records may be gone even if the client gets an error, or does not wait for the response.
     for event in topics.iter().filter_map(|(_, deleted)| event_of(deleted)) {
@@ -144,7 +158,7 @@ fn event_of(deleted: &[Deleted]) -> Option<Event> {
     )
 }
 
-/// Records the deletions of replicated or uploaded partitions in the metadata, with one request. Where that
+/// Records the deletions in the metadata where that is needed, with one request. Where that
 /// fails, the client has to ask again.
 async fn record(broker: &Broker, mut deleted: Vec<&mut Deleted>, deadline: Instant) {
     deleted.retain(|(_, unfinished)| {
@@ -164,6 +178,12 @@ async fn record(broker: &Broker, mut deleted: Vec<&mut Deleted>, deadline: Insta
             *known = change.max(*known);
         }
     }
+    let flushing = async {
+        for unfinished in deleted.iter().filter_map(|(_, it)| it.as_ref()) {
+            await_flush(unfinished).await;
+        }
+    };
+    let _ = timeout(FLUSH_TIMEOUT, flushing).await;
     let codes = deletions::record(broker, highest, deadline).await;
     for (result, unfinished) in deleted {
         let code = match unfinished.as_ref().and_then(|it| codes.get(&key(it))) {
@@ -173,6 +193,21 @@ async fn record(broker: &Broker, mut deleted: Vec<&mut Deleted>, deadline: Insta
         };
         *result = refused(std::mem::take(result), code);
         *unfinished = None;
+    }
+}
+
+/// A log that a power failure leaves shorter than its trash would have to begin again after it, without any records.
+async fn await_flush(unfinished: &Unfinished) {
+    let Some(start) = unfinished.for_metadata.filter(|it| it.is_for_trash) else {
+        return;
+    };
+    let is_behind = move |log: &mut Log| log.durable_end() < start.offset;
+    loop {
+        let partition = unfinished.partition.clone();
+        if blocking(move || partition.with_log(is_behind)).await != Some(true) {
+            return;
+        }
+        sleep(FLUSH_POLL).await;
     }
 }
 
@@ -229,11 +264,15 @@ fn find(cx: &Context, topic: DeleteRecordsTopic) -> Vec<Asked> {
     partitions.collect()
 }
 
-fn delete((asked, found): Asked) -> Deleted {
+fn delete((asked, found): Asked, for_trash: bool) -> Deleted {
     let result =
         DeleteRecordsPartitionResult::default().with_partition_index(asked.partition_index);
-    let deleted =
-        found.and_then(|partition| Ok((partition.delete_records(asked.offset)?, partition)));
+    let deleted = found.and_then(|partition| {
+        Ok((
+            partition.delete_records(asked.offset, for_trash)?,
+            partition,
+        ))
+    });
     match deleted {
         Ok((deletion, partition)) => (
             result.with_low_watermark(deletion.log_start),

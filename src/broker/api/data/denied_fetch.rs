@@ -79,7 +79,7 @@ pub fn may_read(session: &Session, topic: &FetchTopic) -> bool {
     }
     let image = session.broker.metadata.image();
     // The response reports unknown ids.
-    let by_id = || image.topic_by_id(topic.id).map(|found| &*found.name);
+    let by_id = || image.live_topic(topic.id).map(|found| &*found.name);
     let name = topic.name.as_deref().or_else(by_id);
     name.is_none_or(|name| session.may_use(Read, name))
 }

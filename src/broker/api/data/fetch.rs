@@ -276,7 +276,7 @@ impl Fetch {
         match fetch {
             PartitionFetch::Read(read) => read.partition.metrics().fetched(read.len as u64),
             _ => match wanted.topic.name.as_deref().map_or_else(
-                || replicas.topic_by_id(wanted.topic.id),
+                || replicas.live_topic(wanted.topic.id),
                 |name| replicas.topic(name),
             ) {
                 Some(topic) => {
@@ -337,7 +337,7 @@ impl Fetch {
                 .filter(|p| hinted.contains(&p.error_code))
             {
                 let Some(partition) = image
-                    .topic_by_id(topic.topic_id)
+                    .live_topic(topic.topic_id)
                     .and_then(|t| t.partition(data.partition_index))
                 else {
                     continue;

@@ -82,7 +82,7 @@ pub(super) fn add_leader_hints(response: &mut ProduceResponse, session: &Session
     let mut leaders = Vec::new();
     for topic in &mut response.responses {
         let found = if version >= 13 {
-            image.topic_by_id(topic.topic_id)
+            image.live_topic(topic.topic_id)
         } else {
             image.topic(topic.name())
         };

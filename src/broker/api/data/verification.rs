@@ -113,7 +113,7 @@ impl Unverified {
         let broker = cx.broker();
         let replicas = &broker.replicas;
         let hosted = if cx.version() >= 13 {
-            replicas.topic_by_id(topic.topic_id)
+            replicas.live_topic(topic.topic_id)
         } else {
             replicas.topic(&topic.name)
         };

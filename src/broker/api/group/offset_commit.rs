@@ -130,7 +130,7 @@ fn known(
     refused: &mut Vec<OffsetCommitResponseTopic>,
 ) -> Option<OffsetCommitRequestTopic> {
     let (found, code) = match version {
-        TOPIC_IDS_SINCE.. => (image.topic_by_id(topic.topic_id), ErrorCode::UnknownTopicId),
+        TOPIC_IDS_SINCE.. => (image.live_topic(topic.topic_id), ErrorCode::UnknownTopicId),
         _ => (image.topic(&topic.name), ErrorCode::UnknownTopicOrPartition),
     };
     let name = match (found, version) {

@@ -40,6 +40,36 @@ const GROUPS_SINCE: i16 = 8;
 const TOPIC_IDS_SINCE: i16 = 10;
 
 pub fn handle(cx: &Context, request: OffsetFetchRequest) -> Reply<OffsetFetchResponse> {
+    if !names_deleted_topic(&cx.broker().metadata.image(), &request) {
+        return answer(cx, request, true);
+    }
+    // The client may have learned of a restore from another node. With −1, it would reset its position.
+    let (session, header) = (cx.session.clone(), cx.header.clone());
+    Reply::Postponed(Box::pin(async move {
+        let is_current = session.broker.catch_up_with_trash().await;
+        let (session, header) = (&session, &header);
+        answer(&Context { session, header }, request, is_current)
+    }))
+}
+
+fn names_deleted_topic(image: &MetadataImage, request: &OffsetFetchRequest) -> bool {
+    let single = request.topics.iter().flatten().map(|it| &it.name);
+    let of_groups = request
+        .groups
+        .iter()
+        .flat_map(|it| it.topics.iter().flatten());
+    let mut names = single.chain(of_groups.map(|it| &it.name));
+    !image.trash().is_empty()
+        && names.any(|name| {
+            image.topic(name).is_none() && image.trash().formerly_named(name).next().is_some()
+        })
+}
+
+fn answer(
+    cx: &Context,
+    request: OffsetFetchRequest,
+    is_current: bool,
+) -> Reply<OffsetFetchResponse> {
     let version = cx.version();
     let broker = cx.broker();
     let require_stable = request.require_stable;
@@ -71,7 +101,8 @@ pub fn handle(cx: &Context, request: OffsetFetchRequest) -> Reply<OffsetFetchRes
             // The next coordinator may have newer offsets. With these, records would be processed twice.
             Some(ErrorCode::NotCoordinator)
         } else {
-            awaits_restore(&image, &group).then_some(ErrorCode::CoordinatorLoadInProgress)
+            (!is_current || awaits_restore(&image, &group))
+                .then_some(ErrorCode::CoordinatorLoadInProgress)
         };
         let answer = match obstacle {
             Some(code) => Box::pin(ready(group_error(&group, code, version))) as Pending<_>,
@@ -195,7 +226,7 @@ fn name_topics(
     let Some(topics) = &mut group.topics else {
         return refused;
     };
-    topics.retain_mut(|topic| match image.topic_by_id(topic.topic_id) {
+    topics.retain_mut(|topic| match image.live_topic(topic.topic_id) {
         Some(found) => {
             topic.name = TopicName(StrBytes::from_string(found.name.to_string()));
             true

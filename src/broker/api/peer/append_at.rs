@@ -22,7 +22,7 @@ pub fn handle(cx: &Context, request: AppendAtRequest) -> Reply<AppendAtResponse>
 }
 
 async fn append(broker: &Broker, request: AppendAtRequest) -> Result<(), ErrorCode> {
-    let topic = broker.replicas.topic_by_id(request.topic_id);
+    let topic = broker.replicas.live_topic(request.topic_id);
     let topic = topic.ok_or(ErrorCode::UnknownTopicId)?;
     let (partition, now) = (
         topic.partition_or_error(request.partition)?,

@@ -96,7 +96,7 @@ fn event_of(image: &MetadataImage, offsets: &BTreeMap<(Uuid, i32), i64>) -> Even
     };
     let mut event = Event::new(Kind::OffsetsReset, message);
     for (id, partition) in offsets.keys() {
-        if let Some(topic) = image.topic_by_id(*id) {
+        if let Some(topic) = image.live_topic(*id) {
             event.topics.add(&topic.name, Some(*partition));
         }
     }

@@ -49,7 +49,7 @@ async fn describe(session: &Session, id: &StrBytes) -> Result<DescribedGroup, Ap
     for (id, member) in group.members {
         let mut topics = Vec::new();
         for assigned in member.current.assigned_partitions {
-            let Some(topic) = image.topic_by_id(assigned.topic_id) else {
+            let Some(topic) = image.live_topic(assigned.topic_id) else {
                 continue;
             };
             session.check(Describe, Topic, &topic.name)?;

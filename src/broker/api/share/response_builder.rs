@@ -122,7 +122,7 @@ impl ResponseBuilder {
     pub fn partition(&self, id: PartitionId) -> Result<Arc<SharePartition>, ApiError> {
         let broker = &self.session.broker;
         let image = broker.metadata.image();
-        let topic = image.topic_by_id(id.0).ok_or(ErrorCode::UnknownTopicId)?;
+        let topic = image.live_topic(id.0).ok_or(ErrorCode::UnknownTopicId)?;
         if !self.session.may_use(Read, &topic.name) {
             return Err(ErrorCode::TopicAuthorizationFailed.into());
         }
@@ -212,7 +212,7 @@ impl ResponseBuilder {
                     .sent_away
                     .note_wrong_leader(&self.session.broker)
                 && let Some(partition) = image
-                    .topic_by_id(*topic)
+                    .live_topic(*topic)
                     .and_then(|it| it.partition(*number))
             {
                 part.current_leader = LeaderIdAndEpoch::default()

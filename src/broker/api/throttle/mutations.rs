@@ -48,7 +48,7 @@ impl Topic {
     fn find<'a>(&self, image: &'a MetadataImage) -> Option<&'a TopicImage> {
         match &self.0 {
             Some(name) => image.topic(name),
-            None => image.topic_by_id(self.1),
+            None => image.live_topic(self.1),
         }
         .map(|topic| &**topic)
     }

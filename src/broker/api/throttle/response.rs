@@ -23,6 +23,7 @@ use klamm_protocol::restores::{DescribeRestoreResponse, RestoreTopicResponse};
 use klamm_protocol::session::DescribeSessionResponse;
 use klamm_protocol::share_state::StateResponse;
 use klamm_protocol::streams::StreamsGroupHeartbeatResponse;
+use klamm_protocol::trash::{DescribeTrashResponse, EraseResponse, ReadTrashResponse};
 use klamm_protocol::voters::AlterVoterResponse;
 
 /// A response that may have the field `throttle_time_ms`. Versions without it ignore the value.
@@ -145,6 +146,7 @@ throttle_times! {
         CallWorkersResponse
         DescribeSessionResponse
         DescribeConnectionsResponse CloseConnectionsResponse
+        DescribeTrashResponse EraseResponse ReadTrashResponse
         PeerHelloResponse
         PeerProofResponse
         JoinClusterResponse

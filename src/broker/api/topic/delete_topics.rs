@@ -122,7 +122,7 @@ fn take_denied(
         !is_denied
     });
     request.topics.retain(|topic| {
-        let by_id = image.topic_by_id(topic.topic_id);
+        let by_id = image.live_topic(topic.topic_id);
         let is_denied = match (&topic.name, by_id) {
             (Some(name), _) => is_denied(name),
             (None, Some(found)) => is_denied(&found.name),
@@ -160,7 +160,7 @@ fn take_protected(
         is_kept
     });
     request.topics.retain(|topic| {
-        let by_id = image.topic_by_id(topic.topic_id);
+        let by_id = image.live_topic(topic.topic_id);
         let name = topic
             .name
             .clone()

@@ -99,7 +99,7 @@ fn known(
     refused: &mut Refused,
 ) -> Option<(TopicId, TxnOffsetCommitRequestTopic)> {
     let found = match asked_id {
-        Some(id) => (image.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId))
+        Some(id) => (image.live_topic(id).ok_or(ErrorCode::UnknownTopicId))
             .and_then(|found| session.check(Read, Topic, &found.name).map(|()| found)),
         None => (session.check(Read, Topic, &topic.name)).and_then(|()| {
             image

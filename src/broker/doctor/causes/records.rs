@@ -126,7 +126,7 @@ impl Rejection<'_> {
                 "Start the stopped nodes. If the topic has too few replicas, add some, or lower min.insync.replicas.",
             ),
             NotEnoughReplicas if &**message == BEING_RESTORED => rejected(
-                "the topic was being restored from the backup",
+                "the topic was being restored",
                 "Producers try again until their delivery.timeout.ms. `klamm cluster status` lists the restores that have not ended.",
             ),
             UnknownTopicOrPartition => rejected(

@@ -24,7 +24,7 @@ pub(super) async fn run(broker: &Broker) {
         let mut hindered = broker.replication.following.hindered(now);
         // An incomplete replica has a concern of its own.
         hindered.retain(|(_, Hindered { name, obstacle, .. })| {
-            let hosted = || broker.replicas.partition(&name.topic, name.partition);
+            let hosted = || broker.replicas.any_partition(name);
             *obstacle != Obstacle::UnusableLog
                 || hosted().is_none_or(|it| it.incomplete().is_none())
         });

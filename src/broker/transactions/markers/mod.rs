@@ -6,6 +6,7 @@
 //! - a marker is written only for a committed decision;
 //! - it is retried at the current leader of the partition until it is committed, the partition is
 //!   deleted, or the log says that the transaction has already ended;
+//! - a transaction knows only names, so the topics that have lost the name to the trash get the marker, too;
 //! - no marker is started after the shard knows that the transaction ended, because it would end
 //!   the producer's next transaction;
 //! - a marker that was sent earlier is not written then either: its leader epoch has passed, or the
@@ -28,7 +29,8 @@ use klamm_base::ErrorCode;
 use klamm_base::coordinator_topics::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use klamm_base::crash_point::crash_point;
 use klamm_base::deliberate_bug::{Bug, has_bug};
-use klamm_base::ids::{LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, TopicPartition};
+use klamm_base::ids::{BrokerId, LeaderEpoch, NO_LEADER, NO_LEADER_EPOCH, TopicId, TopicPartition};
+use klamm_base::metadata::MetadataImage;
 use klamm_base::tasks::join_all;
 use klamm_coordinator::mailbox::Mailbox;
 use klamm_coordinator::shard::EndOfTransaction;
@@ -47,6 +49,10 @@ const RETRY_MIN: Duration = Duration::from_millis(5);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 /// Pause before a shard that could not answer is asked again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+
+/// A deleted topic is asked about the transactions that seem to have begun this long after its deletion, because
+/// the two times come from different clocks.
+const CLOCK_TOLERANCE_MS: i64 = 3_600_000;
 
 /// Work for a shard.
 enum Job {
@@ -183,10 +189,22 @@ async fn end(
 }
 
 async fn write_or_report(broker: &Broker, markers: &Markers, partition: &TopicPartition) {
-    tokio::select! {
-        biased;
-        () = write_at_last(broker, &markers.id, partition, markers.end) => {}
-        never = overdue::report(broker, partition) => never,
+    let write = async |former: Option<TopicId>, shown: &TopicPartition| {
+        tokio::select! {
+            biased;
+            () = write_at_last(broker, markers, partition, former) => {}
+            never = overdue::report(broker, shown) => never,
+        }
+    };
+    write(None, partition).await;
+    // Only now, because the topic may have been deleted meanwhile.
+    let image = broker.metadata.image().clone();
+    let holders = image.trash().formerly_named(&partition.topic);
+    let holders = holders.filter(|(_, until_ms)| markers.began_ms <= until_ms + CLOCK_TOLERANCE_MS);
+    let holders = Vec::from_iter(holders.filter_map(|(id, _)| image.topic_by_id(id).cloned()));
+    for topic in holders {
+        let shown = TopicPartition::new(topic.name.clone(), partition.partition);
+        Box::pin(write(Some(topic.id), &shown)).await;
     }
 }
 
@@ -196,24 +214,29 @@ async fn write_or_report(broker: &Broker, markers: &Markers, partition: &TopicPa
 /// commit the end of the transaction. Or it has lost records, and repeats an end that the partition has.
 async fn write_at_last(
     broker: &Broker,
-    id: &str,
+    markers: &Markers,
     partition: &TopicPartition,
-    end: EndOfTransaction,
+    former: Option<TopicId>,
 ) {
-    let mut pause = RETRY_MIN;
+    let (id, mut pause) = (&*markers.id, RETRY_MIN);
     loop {
-        let leader = broker.leader_of(partition);
-        match broker.write_marker(partition, end).await {
+        let current = Leadership::of(&broker.metadata.image(), partition, former);
+        let leader = current.map(|(leader, _)| leader);
+        if former.is_some_and(|former| {
+            leader == Some(NO_LEADER) && broker.began_after(markers, partition, former)
+        }) {
+            // An unavailable topic may have been deleted so that its clients can go on.
+            return;
+        }
+        match broker
+            .write_marker(partition, former, current, markers.end)
+            .await
+        {
             Ok(()) => {
                 crash_point("transaction-marker-written");
                 return;
             }
             Err(ErrorCode::UnknownTopicOrPartition) if broker.membership.joined.is_set() => {
-                (broker.transactions.awaited_outcomes).note(
-                    &broker.metadata.image(),
-                    &partition.topic,
-                    end,
-                );
                 debug!(%partition, transactional_id = id, "the partition no longer exists, so it needs no marker");
                 return;
             }
@@ -229,7 +252,7 @@ async fn write_at_last(
         }
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
-            () = broker.leader_changes(partition, leader) => {}
+            () = broker.lead_changes(partition, former, leader) => {}
         }
         pause = (pause * 2).min(RETRY_MAX);
     }
@@ -251,22 +274,41 @@ async fn tell_finished(mailbox: &Mailbox<TransactionShard>, finished: &Finished)
 }
 
 impl Broker {
-    /// Writes a marker to the leader of a partition.
+    fn began_after(&self, markers: &Markers, partition: &TopicPartition, former: TopicId) -> bool {
+        let image = self.metadata.image();
+        let mut holders = image.trash().formerly_named(&partition.topic);
+        holders.any(|(id, until_ms)| id == former && markers.began_ms > until_ms)
+    }
+
+    async fn lead_changes(
+        &self,
+        partition: &TopicPartition,
+        former: Option<TopicId>,
+        leader: Option<BrokerId>,
+    ) {
+        let has_changed = |image: &MetadataImage| {
+            Leadership::of(image, partition, former).map(|it| it.0) != leader
+        };
+        self.metadata.wait_until(has_changed).await;
+    }
+
+    /// Writes a marker to the `current` leader of a partition.
     /// Returns when the marker is committed. Errors as [`Broker::write_marker_here`].
     async fn write_marker(
         &self,
         partition: &TopicPartition,
+        former: Option<TopicId>,
+        current: Option<(BrokerId, Leadership)>,
         end: EndOfTransaction,
     ) -> Result<(), ErrorCode> {
-        let current = {
-            let image = self.metadata.image();
-            (self.transactions.awaited_outcomes).note(&image, &partition.topic, end);
-            Leadership::of(&image, partition)
-        };
         let (leader, leadership) = match current {
             Some((NO_LEADER, _)) => return Err(ErrorCode::LeaderNotAvailable),
             Some((leader, leadership)) if leader != self.id => (leader, leadership),
-            _ => return self.write_marker_here(partition, None, end).await,
+            None if former.is_some() => return Err(ErrorCode::UnknownTopicOrPartition),
+            _ => {
+                let leadership = current.map(|it| it.1).filter(|it| it.is_former);
+                return self.write_marker_here(partition, leadership, end).await;
+            }
         };
         let marker = Marker {
             partition: partition.clone(),
@@ -276,7 +318,7 @@ impl Broker {
         let written = tokio::select! {
             written = self.transactions.remote_markers.ask(&self.peers, leader, marker) => written.flatten(),
             // The former leader cannot commit the marker any more, and may never answer.
-            () = self.leader_changes(partition, Some(leader)) => Err(ErrorCode::NotLeaderOrFollower),
+            () = self.lead_changes(partition, former, Some(leader)) => Err(ErrorCode::NotLeaderOrFollower),
         };
         written.map_err(|error| match error {
             // The other node has not heard of the partition yet.
@@ -309,7 +351,8 @@ impl Broker {
             .image()
             .topic(topic)
             .is_some_and(|topic| topic.partition(*number).is_some());
-        if !is_shown && self.replicas.partition(topic, *number).is_none() {
+        let is_former = leadership.is_some_and(|it| it.is_former);
+        if !is_shown && !is_former && self.replicas.partition(topic, *number).is_none() {
             return failed(ErrorCode::UnknownTopicOrPartition);
         }
         let (led, led_since) = match self.led_in(partition, leadership) {
@@ -328,10 +371,24 @@ impl Broker {
                 })
             });
         }
-        let hosted = self.replicas.topic(topic);
-        let mirror = hosted.filter(|it| it.config().active_mirror().is_some());
-        let mirror = mirror.and_then(|it| it.partition(*number));
-        if mirror.is_some_and(|it| it.needs_no_marker(end.producer.id)) {
+        let config = self
+            .replicas
+            .topic_by_id(led.topic_id())
+            .map(|it| it.config());
+        let is_mirror = config
+            .as_ref()
+            .is_some_and(|it| it.active_mirror().is_some());
+        let is_restored = config.is_some_and(|it| it.is_being_restored());
+        // The image that the broker shows may lack a restore that it has just applied.
+        let restore = self.metadata.image().restore_of(led.topic_id()).cloned();
+        if is_restored && restore.is_none_or(|it| it.appended().is_some()) {
+            // The open transactions of the replaced topic may have yet to arrive.
+            return failed(ErrorCode::NotLeaderOrFollower);
+        }
+        let producer = end.producer.id;
+        if (is_mirror && led.needs_no_marker(producer))
+            || (is_former && !led.awaits_marker(producer))
+        {
             return Box::pin(std::future::ready(Ok(())));
         }
         match self.append_marker(led, led_since, end) {
@@ -356,10 +413,13 @@ impl Broker {
         partition: &TopicPartition,
         leadership: Option<Leadership>,
     ) -> Result<(Arc<Partition>, LeaderEpoch), ErrorCode> {
+        let topic = match leadership.filter(|it| it.is_former) {
+            Some(former) => self.replicas.topic_by_id(former.topic_id),
+            None => self.replicas.topic(&partition.topic),
+        };
         let leadership = leadership.filter(|_| !has_bug(Bug::LateMarker));
-        let hosted = self
-            .replicas
-            .partition(&partition.topic, partition.partition)
+        let hosted = topic
+            .and_then(|it| it.partition(partition.partition))
             .filter(|hosted| leadership.is_none_or(|it| it.topic_id == hosted.topic_id()))
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
         let led_since =

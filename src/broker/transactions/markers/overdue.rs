@@ -9,6 +9,7 @@ use tracing::warn;
 use crate::Broker;
 use klamm_base::concerns::Concern;
 use klamm_base::ids::TopicPartition;
+use klamm_base::topic_name::id_in_trash_name;
 
 const KIND: &str = "stuck-transactions";
 
@@ -51,16 +52,23 @@ impl Overdue<'_> {
             0 => String::new(),
             count => format!(" and {count} more"),
         };
-        let id = broker.id;
+        let (id, image) = (broker.id, broker.metadata.image());
         let concern = Concern {
             problem: format!(
                 "Transactions cannot end: node {id} has tried for more than {} s to write their markers to partition {first}{others}.",
                 limit(broker).as_secs()
             ),
-            advice: format!(
-                "Check with 'klamm topic describe {}' that the partition has a leader and enough in-sync replicas, and that node {id} can connect to the leader. The transactions then end by themselves.",
-                first.topic
-            ),
+            advice: match id_in_trash_name(&first.topic)
+                .and_then(|it| Some(image.trash().renaming(it)?.name()))
+            {
+                Some(name) => format!(
+                    "The partition belongs to the deleted topic {name}. Start its replicas, or give the topic up with 'klamm topic delete {name} --deleted --permanent'. The transactions then end by themselves."
+                ),
+                None => format!(
+                    "Check with 'klamm topic describe {}' that the partition has a leader and enough in-sync replicas, and that node {id} can connect to the leader. The transactions then end by themselves.",
+                    first.topic
+                ),
+            },
         };
         if broker.concerns().raise(KIND, "", concern.clone()) {
             warn!("{} {}", concern.problem, concern.advice);

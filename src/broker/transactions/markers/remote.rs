@@ -28,23 +28,26 @@ pub struct Marker {
 pub struct Leadership {
     pub topic_id: TopicId,
     pub leader_epoch: LeaderEpoch,
+    /// The topic has had the name earlier. It gets the marker only if the transaction is open in it.
+    pub is_former: bool,
 }
 
 impl Leadership {
-    /// The current one, with its leader.
+    /// The current one, with its leader: of the topic that has the name, or of this `former` holder.
     pub(super) fn of(
         image: &MetadataImage,
         partition: &TopicPartition,
+        former: Option<TopicId>,
     ) -> Option<(BrokerId, Self)> {
-        let topic = image.topic(&partition.topic)?;
+        let topic =
+            former.map_or_else(|| image.topic(&partition.topic), |id| image.topic_by_id(id))?;
         let registration = topic.partition(partition.partition)?;
-        Some((
-            registration.leader,
-            Self {
-                topic_id: topic.id,
-                leader_epoch: registration.leader_epoch,
-            },
-        ))
+        let leadership = Self {
+            topic_id: topic.id,
+            leader_epoch: registration.leader_epoch,
+            is_former: former.is_some(),
+        };
+        Some((registration.leader, leadership))
     }
 
     /// One for each partition of a topic in a request. Administrators send none.
@@ -54,12 +57,14 @@ impl Leadership {
         let MarkerEpochs {
             topic_id,
             leader_epochs,
+            is_former,
         } = epochs.unwrap_or_default();
         leader_epochs
             .into_iter()
             .map(|leader_epoch| Self {
                 topic_id,
                 leader_epoch,
+                is_former,
             })
             .collect()
     }
@@ -85,6 +90,8 @@ fn combine(markers: &[Marker]) -> WriteTxnMarkersRequest {
         let end = transaction[0].end;
         let topics = transaction.chunk_by(|a, b| {
             a.leadership.topic_id == b.leadership.topic_id
+                && a.leadership.is_former == b.leadership.is_former
+                && a.partition.topic == b.partition.topic
                 && a.partition.partition < b.partition.partition
         });
         request.markers.push(
@@ -104,6 +111,7 @@ fn topic(markers: &[Marker]) -> WritableTxnMarkerTopic {
     let name = StrBytes::from_string(markers[0].partition.topic.to_string());
     let epochs = MarkerEpochs {
         topic_id: markers[0].leadership.topic_id,
+        is_former: markers[0].leadership.is_former,
         leader_epochs: markers
             .iter()
             .map(|it| it.leadership.leader_epoch)
@@ -146,6 +154,7 @@ mod tests {
             leadership: Leadership {
                 topic_id: TopicId::from_u128(topic.as_bytes()[0].into()),
                 leader_epoch: 10 + partition,
+                is_former: false,
             },
             end: EndOfTransaction {
                 producer: Producer {

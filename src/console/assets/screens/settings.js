@@ -108,9 +108,9 @@ function Delete({ topic }) {
     close,
   ) => html`<${Ask} title="Delete topic ${topic.name}?" verb="Delete topic" danger typed=${topic.name}
     command=${klamm("topic delete", [topic.name])} action=${action} onClose=${close}>
-    <p>All its messages are deleted: <b>${messages}</b> now${offline}.</p>
+    <p>All its messages are deleted: <b>${messages}</b> now${offline}. Its groups lose their offsets in it.</p>
     <${ScheduledJobs} topic=${topic.name} />
-    <${Undo} topic=${topic.name} deletesTopic />
+    <${Undo} topic=${topic.name}  />
   <//>`;
   return html`<${Opener} changes kind="risky" icon="trash" dialog=${dialog}>Delete topic<//>`;
 }

@@ -90,6 +90,7 @@ function Delete({ name, versions, version, reload, onClose }) {
   return html`<${Ask} title="Delete from ${visible(name)}?" verb="Delete" danger command=${klamm("schema delete", [name], { version: !isAll && version })} action=${action} onClose=${onClose}>
     ${versions.length > 1 && html`<${Field} label="What to delete" control=${Select} options=${options} ...${bind("what")} />`}
     <p>Existing messages stay readable. Producers that look the schema up in this subject will fail.</p>
+    <p>This is a soft delete. To undo it, register the same schema again: it keeps its id, and gets a new version number.</p>
   <//>`;
 }
 

@@ -43,14 +43,21 @@ function mirrorFacts({ link, lag, lag_seconds, stopped_partitions }) {
     ${stopped_partitions > 0 && html`<${State} tone="bad">${plural(stopped_partitions, "partition")} stopped<//>`}`;
 }
 
+/** A topic has no leaders during its restore. Only a user who may restore topics can ask for that. */
+function Offline({ name, children }) {
+  const { data } = useLoad((signal) => api(path`topics/${name}/restore`, { signal }), [name], 3000);
+  if (data && !data.is_complete) return html`<${State} tone="warn">being restored<//>`;
+  return html`<${State} tone="bad">${children}<//>`;
+}
+
 /** The messages of an offline partition exist, but cannot be counted. */
-function facts({ partitions, uploaded_bytes }) {
+function facts({ name, partitions, uploaded_bytes }) {
   const online = partitions.filter((it) => it.end != null);
   const offline = partitions.length - online.length;
   const messages = plural(sum(online.map((it) => it.end - it.start)), "message");
   const all = plural(partitions.length, "partition");
   if (offline) {
-    return html`<${State} tone="bad">${count(offline)} of ${all} offline<//>
+    return html`<${Offline} name=${name}>${count(offline)} of ${all} offline<//>
       ${online.length > 0 && html`<span>${messages} in the ${online.length > 1 ? "others" : "other"}</span>`}`;
   }
   const hasSizes = partitions.every((it) => it.bytes != null);

@@ -87,7 +87,8 @@ export function Topics({ query }) {
       : html`<${Empty} icon="topics" title="No topics yet" action=${create}>Topics that you may describe appear here.<//>`;
   }
   const pattern = filtered(offered?.map((it) => it.name) ?? [], query.q);
-  return html`<${Page} title="Topics" facts=${offered && plural(offered.length, "topic")} actions=${create}>
+  return html`<${Page} title="Topics" facts=${offered && plural(offered.length, "topic")}
+    actions=${html`<${Button} icon="trash" href="#/trash">Trash<//>${create}`}>
     <${Content} command=${klamm("topic list", pattern, { internal: Boolean(query.internal) })}>
       <div class="toolbar">
         <${FilterBox} label="Filter topics" />

@@ -20,7 +20,7 @@ import { Toast } from "./toast.js";
 
 const SECTIONS = [
   { part: "", icon: "overview", name: "Overview", key: "o", also: "nodes" },
-  { part: "topics", icon: "topics", name: "Topics", key: "t", also: "new-topic" },
+  { part: "topics", icon: "topics", name: "Topics", key: "t", also: ["new-topic", "trash"] },
   { part: "groups", icon: "groups", name: "Consumer groups", key: "c" },
   { part: "queues", icon: "queues", name: "Share groups", key: "q" },
   { part: "schemas", icon: "schemas", name: "Schemas", key: "s", also: "new-schema" },
@@ -181,7 +181,7 @@ export function Frame({ children }) {
         ${SECTIONS.map(
           (
             it,
-          ) => html`<a href=${link([it.part])} aria-current=${[it.part, it.also].includes(part) ? "page" : undefined}>
+          ) => html`<a href=${link([it.part])} aria-current=${[it.part, it.also].flat().includes(part) ? "page" : undefined}>
           <${Icon} name=${it.icon} /><span>${it.name}</span>
         </a>`,
         )}

@@ -1,21 +1,20 @@
-// Says in a dialog whether the backup can undo a deletion.
+// Says in a dialog whether the trash or the backup can undo a deletion.
 
 import { api, path } from "../lib/api.js";
-import { duration, zonedTime } from "../lib/format.js";
+import { sentence, zonedTime } from "../lib/format.js";
 import { useLoad } from "../lib/hooks.js";
 import { html } from "../lib/html.js";
 
-function sentenceOf({ seconds, restore_point, is_working }, deletesTopic) {
-  if (seconds > 0 && is_working && deletesTopic)
-    return `The backup keeps the topic with all its messages for ${duration(seconds * 1000)}. The Backup page restores it.`;
-  if (seconds > 0 && restore_point)
-    return `The backup has the messages up to ${zonedTime(restore_point)}, and the Backup page restores them. Later ones ${deletesTopic ? "may be lost" : "are lost"}.`;
-  return "The topic has no working backup, so they cannot be restored.";
+function sentenceOf({ period, limit, restore_point }) {
+  if (!limit) return `You can undo this for ${period}, in the trash of the Topics page.`;
+  const backup = restore_point
+    ? `The Backup page restores the messages up to ${zonedTime(restore_point)}. Later ones are lost.`
+    : "No backup of the topic is known, so they cannot be restored.";
+  return `${sentence(limit)}. ${backup}`;
 }
 
-/** `deletesTopic` is false if only messages are deleted. */
-export function Undo({ topic, deletesTopic }) {
+export function Undo({ topic }) {
   const { data, error } = useLoad((signal) => api(path`topics/${topic}/undo`, { signal }), [topic]);
-  if (error) return html`<p>It is unknown whether a backup can restore them.</p>`;
-  return html`<p>${data ? sentenceOf(data, deletesTopic) : "Asking whether a backup can restore them…"}</p>`;
+  if (error) return html`<p>It is unknown whether this can be undone.</p>`;
+  return html`<p>${data ? sentenceOf(data) : "Asking whether this can be undone…"}</p>`;
 }

@@ -316,10 +316,20 @@ impl<'a> Survivors<'a> {
     /// The logs of a partition on the given nodes.
     fn logs(&self, topic: &TopicImage, index: i32) -> impl Iterator<Item = (BrokerId, FoundLog)> {
         let (name, id) = (TopicPartition::new(topic.name.clone(), index), topic.id);
+        let may_be_renamed = self.given[0].metadata.image.trash().renaming(id).is_some();
         self.given.iter().filter_map(move |node| {
-            let log = node.logs.get(&name)?;
-            let is_of_topic = log.topic_id.is_none_or(|of| of == id);
-            is_of_topic.then_some((node.key.id, *log))
+            let named = node
+                .logs
+                .get(&name)
+                .filter(|log| log.topic_id.is_none_or(|of| of == id));
+            // The node may have stopped before it renamed the log for the trash, or back.
+            let renamed = || {
+                let mut logs = node.logs.iter().filter(|_| may_be_renamed);
+                logs.find_map(|(it, log)| {
+                    (it.partition == index && log.topic_id == Some(id)).then_some(log)
+                })
+            };
+            Some((node.key.id, *named.or_else(renamed)?))
         })
     }
 
@@ -431,8 +441,9 @@ fn report_node(node: &StoppedNode, image: &MetadataImage) -> NodeReport {
             .all(|(_, of)| of.directory_id != Some(**id))
     };
     let unknown = node.logs.iter().filter(|(name, log)| {
-        let topic = image.topic(&name.topic);
-        let topic = topic.filter(|topic| log.topic_id.is_none_or(|id| id == topic.id));
+        let topic = log
+            .topic_id
+            .map_or_else(|| image.topic(&name.topic), |id| image.topic_by_id(id));
         topic.is_none_or(|topic| topic.partition(name.partition).is_none())
     });
     let last = node.metadata.last;

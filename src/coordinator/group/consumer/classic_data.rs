@@ -83,7 +83,7 @@ pub fn write_assignment(
 ) -> Bytes {
     let topics: Vec<_> = topics
         .into_iter()
-        .filter_map(|(id, partitions)| Some((metadata.topic_by_id(id)?, partitions)))
+        .filter_map(|(id, partitions)| Some((metadata.live_topic(id)?, partitions)))
         .collect();
     let mut out = vec![0, 0];
     out.put_i32(topics.len() as i32);

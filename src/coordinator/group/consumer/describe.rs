@@ -82,7 +82,7 @@ fn assignment<'a>(
     let topics = by_topic(partitions)
         .into_iter()
         .filter_map(|(id, partitions)| {
-            let topic = metadata.topic_by_id(id)?;
+            let topic = metadata.live_topic(id)?;
             Some(
                 TopicPartitions::default()
                     .with_topic_id(id)

@@ -163,6 +163,17 @@ impl Commit<'_> {
     }
 }
 
+/// `is_moving`: offsets of the topic change their name. `is_closed`: consumers may still have positions in the topic
+/// that a restore has replaced.
+fn check_topic(is_moving: bool, is_closed: bool, generation: i32) -> Result<(), ErrorCode> {
+    match (is_moving, is_closed) {
+        // A removed member may commit its old position without a generation. A retry would store that.
+        (_, true) if generation < 0 => Err(ErrorCode::UnknownMemberId),
+        (false, false) => Ok(()),
+        _ => Err(ErrorCode::CoordinatorLoadInProgress),
+    }
+}
+
 /// Answers all partitions of a commit with an error.
 pub fn refuse_commit(request: &OffsetCommitRequest, error: ErrorCode) -> OffsetCommitResponse {
     let topics = request.topics.iter().map(|topic| {
@@ -231,7 +242,16 @@ impl GroupShard {
             None if version >= GROUP_ID_NOT_FOUND_SINCE => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
         };
-        if let Err(error) = validated {
+        let mut topics = request.topics.iter();
+        let checked = topics.try_for_each(|topic| {
+            let is_moving = self.must_wait_to_commit(group_id, &topic.name, topic.topic_id);
+            check_topic(
+                is_moving,
+                !is_copied && self.awaits_members(topic.topic_id),
+                committer.generation,
+            )
+        });
+        if let Err(error) = validated.and(checked) {
             return Effects::reply(
                 id,
                 CommitOutcome::refused(refuse_commit(request, error)).into(),
@@ -365,9 +385,14 @@ impl GroupShard {
             None if committer.generation < 0 => Ok(()),
             None => Err(ErrorCode::GroupIdNotFound),
         };
+        let checked = topic_ids.iter().try_for_each(|(name, id)| {
+            let is_moving = self.must_wait_to_commit(group_id, name, *id);
+            check_topic(is_moving, self.awaits_members(*id), committer.generation)
+        });
+        let validated = validated.and(checked);
         if let Err(mut error) = validated {
-            let is_new =
-                error == ErrorCode::StaleMemberEpoch || !self.groups.contains_key(group_id);
+            let is_new = [ErrorCode::StaleMemberEpoch, ErrorCode::GroupIdNotFound].contains(&error)
+                && !matches!(self.groups.get(group_id), Some(Group::Share(_)));
             if is_new && version < TRANSACTIONAL_ERRORS_SINCE {
                 error = ErrorCode::IllegalGeneration;
             }

@@ -12,8 +12,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::GroupShard;
 use super::group::Group;
 use crate::group::record::Record;
-use crate::group::request::DeletedTopic;
-use crate::positions::{GroupPosition, RemovedPositions};
+use crate::group::request::{DeletedTopic, GroupResponse};
+
 use crate::shard::{At, Effects, RequestId, Write};
 use klamm_base::ErrorCode;
 use klamm_base::events::{Actor, Event, Kind};
@@ -166,14 +166,12 @@ impl GroupShard {
         id: RequestId,
         deleted: &[DeletedTopic],
     ) -> Effects<Self> {
-        // A new topic may have the same name already.
-        let mut ids: HashMap<&StrBytes, HashSet<TopicId>> = HashMap::new();
-        for gone in deleted {
-            ids.entry(&gone.name).or_default().insert(gone.id);
-        }
-        let is_gone = |topic: &StrBytes, topic_id: TopicId| {
-            ids.get(topic)
-                .is_some_and(|ids| topic_id.is_nil() || ids.contains(&topic_id))
+        // A new topic may have the same name already, and offsets may not have followed a topic into the trash.
+        let ids = HashSet::<TopicId>::from_iter(deleted.iter().map(|gone| gone.id));
+        let names = HashSet::<&StrBytes>::from_iter(deleted.iter().map(|gone| &gone.name));
+        let is_gone = |topic: &StrBytes, topic_id: TopicId| match topic_id.is_nil() {
+            true => names.contains(topic),
+            false => ids.contains(&topic_id),
         };
         let committed = self
             .offsets
@@ -188,26 +186,12 @@ impl GroupShard {
         for group in self.groups.keys() {
             records.extend(self.start_tombstones(group, is_gone));
         }
-        let mut removed = RemovedPositions::new();
-        for (group, topic, partition, committed) in self.offsets.committed().iter() {
-            if !is_gone(topic, committed.value.topic_id) {
-                continue;
-            }
-            let position = GroupPosition {
-                group: group.to_string(),
-                is_share: false,
-                partition,
-                offset: committed.value.offset,
-                metadata: committed.value.metadata.to_string(),
-            };
-            removed.extend(ids[topic].iter().map(|id| (*id, position.clone())));
-        }
         if !records.is_empty() {
             self.schedule_expiry_check(at);
         }
         Effects {
             write: Write::Records(records),
-            replies: vec![(id, removed.into())],
+            replies: vec![(id, GroupResponse::Done(()))],
         }
     }
 }

@@ -147,7 +147,10 @@ impl GroupShard {
             next: is_pending.then_some(at.wall_ms),
         };
         for (topic, partitions) in topics {
-            if matches!(from, RetentionFrom::Never) || group.is_subscribed_to(topic) {
+            if matches!(from, RetentionFrom::Never)
+                || group.is_subscribed_to(topic)
+                || self.is_in_trash(topic)
+            {
                 found.is_all_gone = false;
                 continue;
             }
@@ -206,11 +209,18 @@ impl GroupShard {
         id: RequestId,
         config: Arc<GroupConfig>,
     ) -> Effects<Self> {
+        let has_new_names = !Arc::ptr_eq(&self.config.metadata, &config.metadata);
         self.config = config;
         if !self.groups.is_empty() {
             // The retention may have become shorter.
             self.schedule_expiry_check(at);
         }
-        Effects::reply(id, GroupResponse::Done(()))
+        let mut effects = if has_new_names {
+            self.follow_names(at)
+        } else {
+            Effects::default()
+        };
+        effects.replies.push((id, GroupResponse::Done(())));
+        effects
     }
 }

@@ -107,6 +107,7 @@ impl GroupShard {
         });
         Census {
             groups: groups.collect(),
+            is_incomplete: !self.misplaced.is_empty(),
             ..Census::default()
         }
     }

@@ -82,6 +82,16 @@ impl GroupShard {
                 .with_group_id(request.group_id.clone())
                 .with_error_code(error.code());
         }
+        let awaits = |name: Option<&StrBytes>| {
+            self.misplaced.awaits(group, name) || name.is_some_and(|it| self.awaits_appended(it))
+        };
+        if request.topics.as_ref().map_or_else(
+            || awaits(None),
+            |all| all.iter().any(|it| awaits(Some(&it.name.0))),
+        ) {
+            let error = ErrorCode::CoordinatorLoadInProgress;
+            return group_error(request, error, 1).with_error_code(error.code());
+        }
         let committed = self
             .offsets
             .committed()
@@ -92,7 +102,9 @@ impl GroupShard {
                 if require_stable && self.offsets.is_pending(group, topic, partition) {
                     return no_offset(partition, Some(ErrorCode::UnstableOffsetCommit));
                 }
-                match committed.filter(|committed| self.counts_for(committed, topic_id)) {
+                match committed
+                    .filter(|it| self.counts_for(it, topic_id) && self.is_in_place(topic, it))
+                {
                     None => {
                         let start = self.valid_start(group, topic, topic_id);
                         match start.and_then(|start| start.offset(partition)) {
@@ -134,6 +146,7 @@ impl GroupShard {
             None => committed
                 .into_iter()
                 .flatten()
+                .filter(|(topic, offsets)| offsets.values().any(|it| self.is_in_place(topic, it)))
                 .map(|(topic, offsets)| {
                     let partitions = offsets
                         .iter()

@@ -21,6 +21,7 @@ mod idle;
 mod late_members;
 mod membership;
 mod rebalances;
+mod renames;
 mod resets;
 mod restores;
 mod sessions;
@@ -36,6 +37,7 @@ use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 
 use self::group::Group;
+use self::renames::Misplaced;
 use super::churn::Churn;
 use super::classic::ClassicGroup;
 use super::classic::step::{Reply, Step};
@@ -99,6 +101,7 @@ pub struct GroupShard {
     config: Arc<GroupConfig>,
     pub(super) groups: BTreeMap<StrBytes, Group>,
     pub(super) offsets: Offsets,
+    misplaced: Misplaced,
     timers: Timers<Timer>,
     expiry_clock: ExpiryClock,
     /// The events of the current decision.
@@ -120,6 +123,7 @@ impl GroupShard {
             config,
             groups: BTreeMap::new(),
             offsets: Offsets::default(),
+            misplaced: Misplaced::default(),
             timers: Timers::default(),
             expiry_clock: ExpiryClock::default(),
             events: Vec::new(),
@@ -295,6 +299,7 @@ impl Shard for GroupShard {
     fn loaded(&mut self, at: &At) -> Effects<Self> {
         self.expiry_clock = ExpiryClock::new(at.now, at.wall_ms);
         self.restore_sessions(at);
+        self.find_misplaced(at);
         self.inherited = self.groups.keys().cloned().collect();
         let Self {
             config,
@@ -436,10 +441,13 @@ impl Shard for GroupShard {
             GroupRequest::Readers(inquiry) => Effects::reply(id, self.readers(at, &inquiry).into()),
             GroupRequest::IdleGroups => Effects::reply(id, self.idle_groups().into()),
             GroupRequest::ExpireIdle(time) => self.expire_idle(id, time),
-            GroupRequest::EndTransaction(end) => Effects {
-                write: Write::Marker(end),
-                replies: vec![(id, GroupResponse::Done(()))],
-            },
+            GroupRequest::EndTransaction(end) => {
+                self.resume_moves(at);
+                Effects {
+                    write: Write::Marker(end),
+                    replies: vec![(id, GroupResponse::Done(()))],
+                }
+            }
             GroupRequest::TopicsDeleted(topics) => self.topics_deleted(at, id, &topics),
             GroupRequest::RestoreBegan(topic) => self.restore_began(at, id, &topic),
             GroupRequest::Reconfigure(config) => self.reconfigure(at, id, config),
@@ -460,6 +468,7 @@ impl Shard for GroupShard {
         match self.timers.pop_due(at.now) {
             None => Effects::default(),
             Some(Timer::Expiry) => self.expire(at),
+            Some(Timer::Names) => self.follow_names(at),
             Some(Timer::Session { group, member }) => match self.groups.get(&group) {
                 Some(Group::Consumer(_) | Group::Share(_) | Group::Streams(_)) => {
                     self.fence(at, &group, &member, "its session expired")

@@ -1,4 +1,4 @@
-//! Removes the members of groups whose topic is restored from the backup (decision 0064). Pure.
+//! Removes the members of groups whose topic is replaced by a restore (decision 0064). Pure.
 //!
 //! A member may keep its position in the deleted topic, and would skip the new records below it. After its removal,
 //! it joins again and fetches the restored offsets.
@@ -13,7 +13,7 @@ use crate::group::request::GroupResponse;
 use crate::group::timer::Timer;
 use crate::shard::{At, Effects, RequestId};
 
-const REASON: &str = "a topic of its group is being restored from the backup";
+const REASON: &str = "a topic of its group is being restored";
 
 impl GroupShard {
     /// Each removal is a decision of its own.

@@ -88,8 +88,7 @@ impl ShareGroup {
             let new = numbers.filter(|n| !begun.is_some_and(|it| it.has_state(*n)));
             missing.extend(new.map(|n| ((topic.id, n), start_offset(begun, n))));
         }
-        let mut known = self.topics.initialized_topics.iter();
-        let is_outdated = known.any(|it| metadata.topic_by_id(it.topic_id).is_none());
+        let is_outdated = self.topics.is_outdated(metadata);
         let mut topics = self.topics.clone();
         topics.await_topics(&names, metadata);
         if missing.is_empty() && !is_outdated {
@@ -114,7 +113,7 @@ impl ShareGroup {
         mut topics: TopicsWithState,
         mut initialize: BTreeMap<Partition, Offset>,
     ) -> Result<StateChange, ApiError> {
-        topics.forget_deleted(metadata);
+        topics.follow_names(metadata);
         let begun = topics.begun_topics(metadata);
         // A topic joins the group with all its partitions, so that later ones are known to be added.
         let ids: BTreeSet<_> = initialize.keys().map(|(id, _)| *id).collect();
@@ -196,7 +195,10 @@ impl ShareGroup {
                     let id = metadata.topics().id_of(name);
                     (ids.as_ref()).is_none_or(|ids| id.is_some_and(|id| ids.contains(&id)))
                 };
-                let is_meant = |topic: &mut NamedPartitions| is_named(&topic.topic_name);
+                let is_meant = |topic: &mut NamedPartitions| {
+                    let present = metadata.topic_by_id(topic.topic_id);
+                    is_named(present.map_or(&topic.topic_name, |it| &it.name))
+                };
                 topics.awaited_topics.retain(|name| !is_named(name));
                 for list in [
                     &mut topics.initializing_topics,

@@ -7,10 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::protocol::StrBytes;
 
+use crate::group::record::owned;
 use crate::group::record::share::{NamedPartitions, TopicsWithState};
 use crate::share_state::shard::NO_START;
 use klamm_base::ids::Offset;
 use klamm_base::metadata::{MetadataImage, TopicImage};
+use klamm_base::topic_name::is_trash_name;
 
 /// Most missing topics that a group remembers, and the longest name of a topic. They keep the group's
 /// record small.
@@ -53,10 +55,10 @@ impl TopicsWithState {
             }
         }
         for known in &self.initialized_topics {
-            if let Some(begun) = begun.get_mut(known.topic_name.as_str())
-                && begun.topic.id == known.topic_id
-            {
-                begun.with_state.clone_from(&known.partitions);
+            // The topic may have come back from the trash under another name.
+            if let Some(topic) = metadata.live_topic(known.topic_id) {
+                let with_state = known.partitions.clone();
+                begun.insert(&*topic.name, BegunTopic { topic, with_state });
             }
         }
         begun
@@ -82,13 +84,31 @@ impl TopicsWithState {
         self.add_awaited(missing().cloned());
     }
 
-    /// Keeps only the names of deleted topics. The share coordinator deletes their state by itself.
-    pub(super) fn forget_deleted(&mut self, metadata: &MetadataImage) {
-        let is_deleted = |it: &mut NamedPartitions| metadata.topic_by_id(it.topic_id).is_none();
-        let deleted: Vec<_> = (self.initializing_topics.extract_if(.., is_deleted))
-            .chain(self.initialized_topics.extract_if(.., is_deleted))
-            .collect();
-        self.add_awaited(deleted.into_iter().map(|it| it.topic_name));
+    /// Whether a topic with state was deleted or has another name.
+    pub(super) fn is_outdated(&self, metadata: &MetadataImage) -> bool {
+        self.initialized_topics.iter().any(|known| {
+            let topic = metadata.topic_by_id(known.topic_id);
+            topic.is_none_or(|it| *it.name != *known.topic_name)
+        })
+    }
+
+    /// Awaits the names of deleted topics. Their state stays while they are in the trash; afterwards, the share
+    /// coordinator deletes it by itself.
+    pub(super) fn follow_names(&mut self, metadata: &MetadataImage) {
+        let mut given_up = Vec::new();
+        for list in [&mut self.initializing_topics, &mut self.initialized_topics] {
+            list.retain_mut(|known: &mut NamedPartitions| {
+                let name = metadata.topic_by_id(known.topic_id).map(|it| &*it.name);
+                if name != Some(&known.topic_name) {
+                    given_up.push(std::mem::replace(
+                        &mut known.topic_name,
+                        owned(name.unwrap_or("")),
+                    ));
+                }
+                name.is_some()
+            });
+        }
+        self.add_awaited(given_up.into_iter().filter(|name| !is_trash_name(name)));
     }
 
     fn add_awaited(&mut self, names: impl Iterator<Item = StrBytes>) {

@@ -83,7 +83,7 @@ fn commit(group: &str, topic: &str, offset: i64) -> OffsetCommitRequest {
         .with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default()
         .with_name(text(topic).into())
-        .with_topic_id(Uuid::from_u128(1))
+        .with_topic_id(Uuid::from_u128(if topic == "u" { 2 } else { 1 }))
         .with_partitions(vec![partition]);
     OffsetCommitRequest::default()
         .with_group_id(text(group).into())
@@ -476,12 +476,10 @@ async fn heartbeats_succeed_while_the_group_is_loading() {
         it.group_max_size = 1;
         it.offsets_topic_num_partitions = 4;
     }));
-    coordinator
-        .on_topics_deleted(vec![DeletedTopic {
-            id: Uuid::from_u128(1),
-            name: text("t"),
-        }])
-        .await;
+    coordinator.on_topics_deleted(vec![DeletedTopic {
+        id: Uuid::from_u128(1),
+        name: text("t"),
+    }]);
     assert_eq!(
         coordinator
             .fetch_offsets(9, fetch("g", "t"), false, Arc::default())
@@ -521,24 +519,17 @@ async fn offsets_are_deleted_with_their_topic() {
             .await;
     }
     // An earlier, deleted topic with the same name.
-    coordinator
-        .on_topics_deleted(vec![DeletedTopic {
-            id: Uuid::from_u128(9),
-            name: text("t"),
-        }])
-        .await;
+    coordinator.on_topics_deleted(vec![DeletedTopic {
+        id: Uuid::from_u128(9),
+        name: text("t"),
+    }]);
     assert_eq!(committed(&coordinator, "g", "t").await, 1);
     // Both at the same time.
     let deleted = [1, 9].map(|id| DeletedTopic {
         id: Uuid::from_u128(id),
         name: text("t"),
     });
-    let removed = coordinator.on_topics_deleted(deleted.to_vec()).await;
-    assert!(
-        removed
-            .iter()
-            .any(|(id, it)| id.as_u128() == 1 && it.group == "g" && it.offset == 1)
-    );
+    coordinator.on_topics_deleted(deleted.to_vec());
     for group in ["g", "h"] {
         assert_eq!(
             (

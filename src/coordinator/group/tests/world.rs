@@ -432,7 +432,7 @@ impl World {
                 listed.collect::<Vec<_>>().join(" ")
             }
             GroupResponse::Delete(results) => error(results[0].error_code),
-            GroupResponse::Done(()) | GroupResponse::Removed(_) => "done".into(),
+            GroupResponse::Done(()) => "done".into(),
             _ => "a response that stories do not use".into(),
         };
         format!("{who}: {}", told.trim_end()).trim_end().to_owned()

@@ -81,7 +81,7 @@ fn ends(replicas: &ReplicaManager) -> Vec<Option<Offset>> {
 fn assert_offline(replicas: &ReplicaManager, number: i32) {
     let partition = replicas.partition("t", number).unwrap();
     assert_eq!(partition.led_since().err(), STORAGE);
-    assert_eq!(partition.delete_records(0).err(), STORAGE);
+    assert_eq!(partition.delete_records(0, false).err(), STORAGE);
     for current_leader_epoch in [-1, 0, 9] {
         let read = ReadRequest {
             offset: 0,

@@ -152,10 +152,10 @@ fn key_is_not_erased_before_all_readers_can_see_its_tombstone() {
         assert!(error.is_temporary(), "{error}");
         error.to_string()
     };
-    assert!(refusal(tombstone + 1).contains("high watermark 3"));
+    assert!(refusal(tombstone + 2).contains("high watermark 3"));
     assert!(refusal(tombstone).contains("transaction that began at offset 1"));
     world.end_transaction(7, Commit);
-    assert!(refusal(tombstone).contains("restore point"));
+    assert!(refusal(tombstone + 2).contains("restore point"));
     world.log(|log| log.end_cut(&cut));
     world.erase_key(tombstone).unwrap();
 

@@ -117,15 +117,3 @@ fn copy_and_original_of_a_move_lose_the_erased_records() {
         assert_eq!(world.read(0), before);
     }
 }
-
-#[test]
-fn deleted_trash_is_removed_without_the_delay() {
-    let world = World::new(false);
-    let trashed = written(&world, &trash_name("u"), Uuid::from_u128(5), "1");
-    let plain = written(&world, "u", LIVE, "1");
-    assert!((world.manager.delete_logs(vec![trashed, plain], NOW)).is_empty());
-    world.manager.remove_deleted_trash();
-    let mut left = world.disk.list(Path::new("/a")).unwrap();
-    left.retain(|entry| entry.name.ends_with("-delete"));
-    assert!(left.len() == 1 && left[0].name.starts_with("u-0."));
-}

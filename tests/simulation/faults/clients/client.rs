@@ -327,11 +327,16 @@ impl Client {
             .with_group_id(text(group).into())
             .with_topics(Some(vec![topic]))
             .with_require_stable(true);
+        let asked = self.recorder.now();
         let coordinator = Coordinator::Group(group);
         let response = self.wire.ask_coordinator(coordinator, 7, &request).await?;
         check("OffsetFetch", response.error_code)?;
         let result = &response.topics[0].partitions[0];
         check("OffsetFetch", result.error_code)?;
+        let now = self.recorder.now();
+        if result.committed_offset < 0 && self.recorder.history().has_mistake_in(asked, now) {
+            return Err(Failure::Other("the topic may be deleted".into()));
+        }
         Ok(result.committed_offset)
     }
 

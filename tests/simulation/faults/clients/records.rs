@@ -167,7 +167,8 @@ pub async fn consume(
     for &(offset, id) in &fetched.records {
         history.consumed.entry(id).or_insert((offset, now));
     }
-    if *position > before {
+    let has_skipped_trash = result.is_err() && history.has_mistake_in(asked, now);
+    if *position > before && !has_skipped_trash {
         history.fetches.push(Fetch {
             partition,
             asked,

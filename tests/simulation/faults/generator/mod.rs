@@ -2,6 +2,7 @@
 
 mod fault;
 pub mod link;
+mod mistakes;
 mod network;
 mod timing;
 
@@ -46,7 +47,8 @@ pub fn covering_seeds() -> Vec<u64> {
         missing.retain(|fault| !faults.contains(fault));
         seeds.push(*seed);
     }
-    let shapes: [fn(&Plan) -> bool; 4] = [
+    let shapes: [fn(&Plan) -> bool; 5] = [
+        |plan| plan.has_mistakes() && plan.has(Workload::Transactions) && plan.has(Workload::Jobs),
         |plan| plan.nodes > 1 && plan.replicas == 1,
         |plan| plan.replicas == 2,
         |plan| plan.replicas == 3,
@@ -121,6 +123,7 @@ fn generate(seed: u64, allowed: &[Fault]) -> Generator {
     };
     let mut possible = allowed.to_vec();
     possible.retain(|fault| fault.fits(&generator.plan));
+    possible.retain(|fault| !mistakes::has_mistakes(seed) || mistakes::fits(*fault));
     if is_about_network(seed) {
         possible.retain(|fault| fault.only_interrupts());
         let mut favoured = possible.clone();
@@ -158,6 +161,9 @@ fn generate(seed: u64, allowed: &[Fault]) -> Generator {
                 break;
             }
         }
+    }
+    if mistakes::has_mistakes(seed) {
+        mistakes::add(&mut generator.plan);
     }
     // A long segment would take minutes.
     let may_be_slow = nodes > 1 && !generator.plan.has_long_segments();

@@ -97,7 +97,9 @@ impl Judge<'_> {
             }
         }
         transfers.retain(|transaction, _| self.is_committed(*transaction).is_some());
-        for point in &history.restore_points {
+        // A restore point leaves out what is in the trash.
+        let points = history.restore_points.iter();
+        for point in points.filter(|it| !history.has_mistake_in(it.complete, it.written)) {
             let found = (self.unbalanced(point, &transfers))
                 .or_else(|| self.group_ahead(point, &transfers))
                 .or_else(|| self.later_record(point));
@@ -181,10 +183,11 @@ impl Judge<'_> {
         }
     }
 
-    /// A deleted topic returns with exactly its committed records.
+    /// A deleted topic returns with exactly its committed records, and those of the topic that it replaces.
     pub(super) fn undone_deletions(&mut self) {
         for UndoneDeletion {
             acknowledged,
+            appended,
             restored,
         } in &self.history.undone_deletions
         {
@@ -192,6 +195,10 @@ impl Judge<'_> {
             let may_expire = self.history.skipped_to > Time::ZERO;
             let mut expected = acknowledged.clone();
             expected.retain(|(offset, _)| !may_expire || *offset >= restored.start);
+            // The appended records keep their order and their distances.
+            let first = restored.committed.get(expected.len()).zip(appended.first());
+            let shift = first.map_or(0, |(found, own)| found.0 - own.0);
+            expected.extend(appended.iter().map(|(offset, id)| (offset + shift, *id)));
             if restored.committed != expected {
                 self.violations.push(format!(
                     "{} was restored with {} committed records instead of {}",

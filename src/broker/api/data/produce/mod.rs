@@ -163,7 +163,7 @@ fn write_in_turn(
 fn hosted_topic(cx: &Context, topic: &TopicProduceData) -> Option<Arc<HostedTopic>> {
     let replicas = &cx.broker().replicas;
     if cx.version() >= 13 {
-        replicas.topic_by_id(topic.topic_id)
+        replicas.live_topic(topic.topic_id)
     } else {
         replicas.topic(&topic.name)
     }
