@@ -23,9 +23,6 @@ jobs:
       options: --privileged --init --shm-size 8g
     steps:
       - uses: actions/checkout@v7
-        with:
-          # The test of an upgrade builds the previous release.
-          fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
           go-version-file: tests/clients/go/go.mod
@@ -53,6 +50,19 @@ jobs:
       - run: rustup component add clippy rustfmt
       - run: .ci/run
 
+  upgrade:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          # The test builds the previous release.
+          fetch-depth: 0
+      - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
+      - uses: actions/setup-python@v6
+      - run: cargo build --locked --bin klamm
+      - run: .ci/test-upgrade target/debug/klamm
+
   macos:
     runs-on: macos-15
     timeout-minutes: 90
@@ -63,7 +73,7 @@ jobs:
 
   release:
     if: github.ref_type == 'tag'
-    needs: check
+    needs: [check, upgrade]
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     container:
