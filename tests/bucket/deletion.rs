@@ -38,6 +38,31 @@ fn deleted_records_return_in_place_from_the_bucket() {
 }
 
 #[test]
+fn restored_cluster_has_deleted_records_in_its_trash() {
+    let (mut site, directory) = Site::with_directory(&[TRASH, ONE_POINT]);
+    site.tiered("t", &[3, 3]);
+    assert_eq!(site.client.delete_records("t", 4), Ok(4));
+    backup_now(&site.at);
+    let Site { at, node, .. } = site;
+    drop(node);
+
+    let report = at.json(&format!(
+        "backup restore --from-bucket {} --data restored",
+        directory.url()
+    ));
+    assert_eq!(report["topics"][0]["partitions"][0]["start_offset"], 4);
+    let launch = Site::launch(&[directory.setting()], &[TRASH]);
+    let mut site = Site::of(launch.data(at.dir().join("restored")).start());
+    assert_reads(&mut site.client, "t", 4..6);
+    assert_eq!(
+        fetch(&mut site.client, "t", 0),
+        Err(ErrorCode::OffsetOutOfRange)
+    );
+    site.at.ok("topic restore t");
+    assert_reads(&mut site.client, "t", 0..6);
+}
+
+#[test]
 fn replace_from_the_backup_counts_the_records_that_it_removes_and_can_be_undone() {
     let (mut site, _directory) = Site::with_directory(&[TRASH, DEFAULT_INTERVAL, LONG_RETENTION]);
     site.at.ok("topic create t");

@@ -198,7 +198,7 @@ impl PartitionRegistration {
         self.rare.as_ref().map_or(0, |r| r.renamed_in)
     }
 
-    pub(super) fn set_trash(&mut self, trims: Vec<Trim>, renamed_in: LeaderEpoch) {
+    pub fn set_trash(&mut self, trims: Vec<Trim>, renamed_in: LeaderEpoch) {
         let rare = self.rare.take().map(|rare| *rare).unwrap_or_default();
         self.keep(Rare {
             trims,

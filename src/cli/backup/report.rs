@@ -488,7 +488,7 @@ fn topic(partitions: &[PlannedPartition]) -> TopicReport {
     let manifests = || partitions.iter().flat_map(|it| &it.summary);
     let reports = partitions.iter().map(|it| PartitionReport {
         partition: it.name.partition,
-        start_offset: it.start,
+        start_offset: it.visible_start(),
         end_offset: it.end,
     });
     TopicReport {

@@ -133,7 +133,7 @@ impl Basis {
 
     fn ask<'a>(
         &'a self,
-        topic: &Arc<TopicImage>,
+        topic: &'a Arc<TopicImage>,
         settings: &Settings,
         options: &'a RestoreOptions,
     ) -> Vec<Asked<'a>> {
@@ -170,6 +170,7 @@ impl Basis {
                 restore_end,
                 uploads: registration.uploads().cloned(),
                 deleted_before: registration.deleted_before,
+                trims: registration.trims(),
                 leader_epoch: registration.leader_epoch,
                 base,
                 takes_all: self.takes_all,

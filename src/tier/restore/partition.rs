@@ -15,6 +15,7 @@ use crate::upload::HOLD_MS;
 use klamm_base::deliberate_bug::{Bug, has_bug};
 use klamm_base::ids::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicPartition};
 use klamm_base::metadata::PartitionChange;
+use klamm_base::metadata::trash::Trim;
 use klamm_base::metadata::uploads::{Hold, ManifestSummary, UploadName, Uploads};
 use klamm_base::own_topics::{self, SCHEMAS};
 
@@ -39,6 +40,8 @@ pub struct PlannedPartition {
     /// The offsets that it will have.
     pub start: Offset,
     pub end: Offset,
+    /// Its deleted records that are still in the trash; `None` if the metadata has no such records.
+    trims: Option<Vec<Trim>>,
     /// The offsets of the newest uploads, which the restore may leave out.
     uploaded: Range<Offset>,
     /// All records that were acknowledged before this time are restored; 0 if that is unknown.
@@ -70,6 +73,7 @@ pub(super) struct Asked<'a> {
     pub restore_end: Option<Offset>,
     pub uploads: Option<Arc<Uploads>>,
     pub deleted_before: Offset,
+    pub trims: &'a [Trim],
     pub leader_epoch: LeaderEpoch,
     pub base: Option<Base>,
     /// The newest manifest replaces `base`, unless it has fewer records.
@@ -138,6 +142,8 @@ impl Asked<'_> {
             summary.is_compacted &= !stays_in_bucket;
         }
         planned.is_mirror |= self.restore_end.is_some_and(|end| planned.end < end);
+        planned.trims =
+            (!self.trims.is_empty()).then(|| trims_within(self.trims, planned.start..planned.end));
         assert!(
             planned.start <= planned.end,
             "{} begins after its end",
@@ -179,6 +185,7 @@ impl Asked<'_> {
             open: Vec::new(),
             start: 0,
             end: 0,
+            trims: None,
             uploaded: 0..0,
             complete_ms: self.base.as_ref().map_or(0, |base| base.complete_ms),
             missing: Vec::new(),
@@ -487,6 +494,12 @@ impl PlannedPartition {
         end.clamp(self.start, self.end)
     }
 
+    /// The log start offset that clients will see.
+    pub fn visible_start(&self) -> Offset {
+        let last = self.trims.iter().flatten().last();
+        last.map_or(self.start, |trim| trim.before)
+    }
+
     /// The offsets that the bucket has after its end.
     pub fn later_offsets(&self) -> Offset {
         (self.uploaded.end - self.end.max(self.uploaded.start)).max(0)
@@ -545,9 +558,21 @@ impl PlannedPartition {
             uploads: (self.highest_sequence > 0).then(|| Arc::new(uploads)),
             // The metadata may be newer than the restore point.
             deleted_before: Some(if is_compacted { 0 } else { self.start }),
+            trims: self.trims.clone(),
             ..PartitionChange::default()
         }
     }
+}
+
+/// The metadata may be newer than the uploads. A trim after the end of the restored log would hide new records.
+fn trims_within(trims: &[Trim], offsets: Range<Offset>) -> Vec<Trim> {
+    let limited = trims.iter().map(|trim| Trim {
+        before: trim.before.min(offsets.end),
+        ..*trim
+    });
+    let mut within = Vec::from_iter(limited.filter(|trim| trim.before > offsets.start));
+    within.dedup_by_key(|trim| trim.before);
+    within
 }
 
 /// The last manifest before a compacted log was uploaded again, if that was after `at`. It is held if the log
@@ -564,4 +589,27 @@ fn replaced_after(
     let sequence = first.map_or(name.sequence, |it| it.name.sequence);
     let mut names = listing.names(Kind::Manifest);
     names.find(|it| it.sequence < sequence).filter(|_| is_later)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn trims_hide_only_records_of_the_restored_log() {
+        let trims = [2, 5, 9, 12].map(|before| Trim {
+            before,
+            time: before,
+        });
+        let within = |offsets| {
+            Vec::from_iter(
+                trims_within(&trims, offsets)
+                    .iter()
+                    .map(|it| (it.before, it.time)),
+            )
+        };
+        assert_eq!(within(2..20), [(5, 5), (9, 9), (12, 12)]);
+        assert_eq!(within(0..7), [(2, 2), (5, 5), (7, 9)]);
+        assert_eq!(within(3..3), []);
+    }
 }

@@ -265,10 +265,8 @@ impl TopicPlan {
             .configs()
             .get(ResourceType::Topic, &topic.name);
         // The snapshot was taken after these records had gone to the trash.
-        for (planned, registration) in partitions.iter_mut().zip(&topic.partitions) {
-            if let Some(trim) = registration.trims().last() {
-                planned.start = trim.before.clamp(planned.start, planned.end);
-            }
+        for planned in &mut partitions {
+            planned.start = planned.visible_start();
         }
         let groups = GroupLogs::plan(objects, basis, options).await?;
         let mut kept = None;
@@ -358,6 +356,7 @@ impl TopicPlan {
                 restore_end: None,
                 uploads: None,
                 deleted_before: 0,
+                trims: &[],
                 leader_epoch: last.leader_epoch,
                 takes_all: own.is_none(),
                 base: own.or_else(|| basis.as_ref()?.base(folder)),

@@ -158,6 +158,7 @@ fn convert(mut record: MetadataRecord, node: &Founder<'_>) -> Option<MetadataRec
             (own.partition_epoch, own.deleted_before) =
                 (registration.partition_epoch, registration.deleted_before);
             own.set_uploads(registration.uploads().cloned());
+            own.set_trash(registration.trims().to_vec(), 0);
             *registration = own;
         }
         _ => {}
