@@ -35,7 +35,7 @@ impl Allowance {
 pub fn matter_for_restore(old: &MetadataImage, new: &MetadataImage) -> bool {
     let has_changed = |topic: &Arc<TopicImage>| {
         old.topic_by_id(topic.id)
-            .is_none_or(|before| !Arc::ptr_eq(before, topic) && has_dropped_uploads(before, topic))
+            .is_none_or(|before| !Arc::ptr_eq(before, topic) && has_other_records(before, topic))
     };
     old.topics().partition_count() != new.topics().partition_count()
         || new.topics().iter_by_id().any(has_changed)
@@ -62,12 +62,15 @@ pub fn config_of(settings: &Settings, image: &MetadataImage, topic: &str) -> Top
     config
 }
 
-fn has_dropped_uploads(old: &TopicImage, new: &TopicImage) -> bool {
+/// Whether a partition has dropped its uploads, or its records have gone to the trash or come back.
+fn has_other_records(old: &TopicImage, new: &TopicImage) -> bool {
     let has_manifest =
         |it: &PartitionRegistration| it.uploads().is_some_and(|it| it.manifest.is_some());
-    old.iter()
-        .zip(new.iter())
-        .any(|((_, old), (_, new))| has_manifest(old) && !has_manifest(new))
+    old.iter().zip(new.iter()).any(|((_, old), (_, new))| {
+        let has_trims = !old.trims().is_empty() || !new.trims().is_empty();
+        (has_manifest(old) && !has_manifest(new))
+            || (has_trims && old.hidden_before() != new.hidden_before())
+    })
 }
 
 #[cfg(test)]

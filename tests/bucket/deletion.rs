@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::points::{backup_now, committed};
-use super::restore::DEFAULT_INTERVAL;
+use super::restore::{DEFAULT_INTERVAL, await_snapshot};
 use super::*;
 use crate::undo::files_with;
 
@@ -35,6 +35,23 @@ fn deleted_records_return_in_place_from_the_bucket() {
     );
     site.at.ok("topic restore t");
     assert_reads(&mut site.client, "t", 0..6);
+}
+
+#[test]
+fn deletion_of_records_and_its_undo_reach_the_backup_without_new_records() {
+    let (mut site, directory) = Site::with_directory(&[TRASH]);
+    site.tiered("t", &[3, 3]);
+    let begins_at = |offset: i64| {
+        move |report: &Value| {
+            let partition = &report["topics"][0]["partitions"][0];
+            partition["start_offset"] == offset && partition["end_offset"] == 6
+        }
+    };
+    await_snapshot(&site.at, &directory, begins_at(0));
+    assert_eq!(site.client.delete_records("t", 4), Ok(4));
+    await_snapshot(&site.at, &directory, begins_at(4));
+    site.at.ok("topic restore t");
+    await_snapshot(&site.at, &directory, begins_at(0));
 }
 
 #[test]

@@ -22,7 +22,9 @@ function secured(name, body) {
       /** Runs the command of the dialog in place of its button. */
       async function runInstead() {
         const printed = node.shell(await user.dialogCommand());
-        await user.confirm("Cancel");
+        // A dialog closes by itself when the next refresh shows that its row is gone.
+        await page.keyboard.press("Escape");
+        await user.dialogCloses();
         return printed;
       }
       await body({ node, user, page, admin, open, runInstead });
