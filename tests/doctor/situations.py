@@ -173,7 +173,8 @@ def static_member_restarts(scene):
     consumer = Consumer(config)
     consumer.subscribe([scene.name])
     scene.send()
-    wait_for("a record", lambda: consumer.poll(1))
+    # An error, such as that of a node that does not know the topic yet, comes before the consumer is a member.
+    wait_for("a record", lambda: (record := consumer.poll(1)) and not record.error())
     consumer.close()
     scene.send()
     scene.expect("waits_for_member", "@", "static member", after=35, severity="note")
