@@ -13,7 +13,7 @@ use klamm_protocol::trash::{EraseRequest, Remainder};
 use klamm_storage::erasure::{self, Cause, EraseError};
 
 /// For a follower that is behind, an open transaction, or a log that is about to be deleted.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Something on this node that may still have the data.
@@ -28,7 +28,7 @@ impl Broker {
         let applied = self
             .metadata
             .wait_until(|image| Some(image.offset()) >= request.local_at);
-        if timeout(PATIENCE, applied).await.is_err() {
+        if timeout(TIMEOUT, applied).await.is_err() {
             return vec![remainder(
                 place,
                 "The node has not caught up with the metadata. Repeat this command in a moment.",
@@ -39,7 +39,7 @@ impl Broker {
         let obstacles = loop {
             let (broker, target) = (self.clone(), target.clone());
             let obstacles = blocking(move || broker.erase_on_disks(&target)).await;
-            let is_late = Instant::now() >= *deadline.get_or_insert(Instant::now() + PATIENCE);
+            let is_late = Instant::now() >= *deadline.get_or_insert(Instant::now() + TIMEOUT);
             if is_late || !obstacles.iter().any(|it| it.is_temporary) {
                 break obstacles;
             }
