@@ -33,7 +33,7 @@ use klamm_base::time::{Clock, Mono};
 const STRIDE: u64 = 256 << 10;
 /// Longest pause while nothing may be deleted. After a start, that ends within moments.
 const RECHECK_TIME: Duration = Duration::from_secs(1);
-/// Longest wait of [`LogCleaner::preempt`]. A compaction ends within moments, but a repair goes on.
+/// Longest wait of [`LogCleaner::preempt`]. A compaction ends within moments, but a repair continues.
 const PREEMPTION_TIME: Duration = Duration::from_secs(2);
 
 /// The cleaner's state, for metrics.

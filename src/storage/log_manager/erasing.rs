@@ -132,7 +132,7 @@ impl LogManager {
         }
     }
 
-    /// Removes the `.deleted` files of a log that goes on.
+    /// Removes the `.deleted` files of a log that stays open.
     fn erase_in_log(
         &self,
         path: &Path,
