@@ -16,7 +16,7 @@ use klamm_client::times;
 
 #[derive(Args)]
 #[command(
-    after_help = "Shows the records in the order in which the nodes have copied them to the log. With --output json, each line is one record in OCSF. Reading needs a super user, or the right to read __audit by its whole name; --check also needs the right to describe the cluster.
+    after_help = "Shows the records in the order in which the nodes have copied them to the log. With --output json, each line is one record in OCSF. The user must be a super user, or have a literal READ ACL on __audit. --check also needs DESCRIBE on the cluster.
 
 Examples:
   klamm audit --since 1d --principal ann
@@ -33,10 +33,10 @@ pub struct AuditArgs {
     /// Only the records about this topic
     #[arg(long, short, value_name = "TOPIC")]
     topic: Option<String>,
-    /// Only denials and failed logins
+    /// Only denied requests and failed authentications
     #[arg(long)]
     denied: bool,
-    /// Name the gaps instead of the records, and fail if there is one
+    /// List the gaps in the audit log instead of its records, and fail if there is one
     #[arg(long, conflicts_with_all = ["principal", "topic", "denied"])]
     check: bool,
     #[command(flatten)]
@@ -80,7 +80,7 @@ pub fn run(args: AuditArgs) -> Result {
         let Some(mut reader) = AuditReader::open(client.clone(), filter, form).await? else {
             return Err(CliError::failed_with_tip(
                 "this cluster has no audit log",
-                "set audit.enable=true on all nodes and restart them; if it is set, 'klamm cluster status' names the cause",
+                "set audit.enable=true on all nodes and restart them; if it is set, 'klamm cluster status' shows the cause",
             ));
         };
         while let Some(lines) = reader.next_lines().await? {
@@ -94,7 +94,7 @@ pub fn run(args: AuditArgs) -> Result {
         }
         if !reader.gaps().is_empty() {
             note(
-                "warning: records can be missing in this period; 'klamm audit --check' names the gaps",
+                "warning: records can be missing in this period; 'klamm audit --check' lists the gaps",
             );
         }
         Ok(())

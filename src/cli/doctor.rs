@@ -19,9 +19,9 @@ const SUBJECT_WIDTH: usize = 24;
 
 #[derive(Args)]
 #[command(
-    after_help = "The list begins with the problems of the cluster. Then it has those of clients, with the newest first: rejected and lost records, refused connections and requests, and groups that do not get their records. A failed request is listed for an hour.
+    after_help = "The command lists the problems of the cluster first, and then those of clients, newest first: rejected and lost records, refused connections and requests, and groups that do not get their records. A failed request is listed for an hour.
 
-Lasting states, such as a standby consumer or an abandoned group, are notes. JSON always has them, with their severity.
+A state that may be intended, such as a standby consumer or an abandoned group, is a note. The JSON output always includes notes, with their severity.
 
 The exit code is 0 if everything was checked, whatever was found, and 3 if the list is incomplete.
 
@@ -38,7 +38,7 @@ pub struct DoctorArgs {
     /// Show only the problems of the cluster and of this group
     #[arg(long, short, value_name = "GROUP")]
     group: Option<String>,
-    /// Show all notes, and all problems of one kind
+    /// Also show notes, and do not shorten lists of similar problems
     #[arg(long, short)]
     all: bool,
     #[command(flatten)]

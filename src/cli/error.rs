@@ -194,7 +194,7 @@ impl CliError {
     }
 }
 
-const OTHER_BROKER: &str = "start a broker with 'klamm serve', or name another one with --bootstrap-server HOST:PORT \
+const OTHER_BROKER: &str = "start a broker with 'klamm serve', or specify another one with --bootstrap-server HOST:PORT \
                             (or the variable KLAMM_BOOTSTRAP_SERVER)";
 
 fn client_tip(error: &ClientError) -> Option<String> {
@@ -237,7 +237,7 @@ fn refusal_tip(code: ErrorCode) -> Option<&'static str> {
             "'klamm topic describe' shows which replicas are offline; the log of their broker says why"
         }
         KafkaStorageError => {
-            "'klamm cluster status' names the cause, and 'klamm cluster log-dirs' shows the state of the disks"
+            "'klamm cluster status' shows the cause, and 'klamm cluster log-dirs' shows the state of the disks"
         }
         GroupIdNotFound => "'klamm group list' shows all groups",
         ThrottlingQuotaExceeded => "try again later; 'klamm quota list' shows the quotas",
@@ -253,7 +253,7 @@ fn refusal_tip(code: ErrorCode) -> Option<&'static str> {
         }
         TopicDeletionDisabled => "set delete.topic.enable=true on the brokers",
         PolicyViolation => {
-            "'klamm config describe --topic TOPIC --all' shows the configuration of the topic, and 'klamm link list' the links, whose mirrors are read-only; with audit.required, 'klamm cluster status' shows whether the audit log refuses changes"
+            "check the topic's configs with 'klamm config describe --topic TOPIC --all'. Mirrors are read-only; 'klamm link list' shows the links. With audit.required, changes are rejected while the audit log cannot be written; see 'klamm cluster status'"
         }
         _ => return None,
     })

@@ -20,7 +20,7 @@ pub struct FilterOptions {
     /// Only records with this header; can be repeated
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     header: Vec<Search>,
-    /// Only records whose key, value or headers contain this text, in any case; can be repeated
+    /// Only records whose key, value or headers contain this text, ignoring case; can be repeated
     #[arg(long, value_name = "TEXT")]
     text: Vec<String>,
     /// Only records whose value has this field, as in customer.id=7 or 'amount>=100'; can be repeated

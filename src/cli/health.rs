@@ -19,7 +19,7 @@ const LARGEST: usize = 64 << 10;
 
 #[derive(Args)]
 #[command(
-    after_help = "The exit code is 0 if the node serves clients, and 1 if not. The command asks http.listener, which needs no certificate and no login. Without that address, it asks the node's listener for clients, which tells less.
+    after_help = "The exit code is 0 if the node serves clients, and 1 if not. The command queries http.listener, which needs no certificate and no credentials. Without that address, it queries the node's client listener, which gives less information.
 
 Examples:
   klamm health
@@ -84,7 +84,9 @@ async fn probe(address: &Address, path: &str) -> Result {
             let message = format!("the node is not ready: {}", failed.join("; "));
             Err(CliError::failed(message))
         }
-        _ => Err(wrong_address("this is no answer of klamm's probe".into())),
+        _ => Err(wrong_address(
+            "the response is not from klamm's health endpoint".into(),
+        )),
     }
 }
 

@@ -130,4 +130,11 @@ mod tests {
             }
         });
     }
+
+    #[test]
+    fn help_of_consume_has_the_compact_layout() {
+        let help = crate::command().try_get_matches_from(["klamm", "consume", "--help"]);
+        let help = help.unwrap_err().to_string();
+        assert!(help.lines().count() < 170, "{help}");
+    }
 }

@@ -57,7 +57,7 @@ use self::error::CliError;
 pub use self::version::Source;
 
 const AFTER_HELP: &str = "\
-Commands connect to 127.0.0.1:9092, unless --bootstrap-server names another broker. Most of them also work with Kafka. --dry-run shows what a deletion or a move would do, and --output json prints for programs.
+Commands connect to 127.0.0.1:9092, unless --bootstrap-server specifies another broker. Most of them also work with Kafka. --dry-run shows what a deletion or a reassignment would do. --output json prints JSON for scripts.
 
 Examples:
   klamm serve    # a broker on 127.0.0.1:9092, data in ./klamm-data
@@ -101,35 +101,35 @@ nouns! {
         produce::ProduceArgs => |args, _| ended(produce::run(args));
     consume: "Read records from topics",
         consume::ConsumeArgs => |args, _| ended(consume::run(args));
-    doctor: "List what went wrong for clients, and what helps",
+    doctor: "Diagnose client problems",
         doctor::DoctorArgs => |args, _| ended(doctor::run(args));
     schema: "Register, show, check and delete schemas",
         schema::SchemaArgs => |args, _| ended(schema::run(args));
     group: "Show groups, their lag and members, and reset their offsets",
         group::GroupArgs => |args, _| ended(group::run(args));
-    share: "List and skip the jobs of share groups, and send dead letters back",
+    share: "List and skip the jobs of share groups, and redrive dead letters",
         share::ShareArgs => |args, _| ended(share::run(args));
     transaction: "Show transactions, and abort hanging ones",
         transaction::TransactionArgs => |args, _| ended(transaction::run(args));
     config: "Show and change the configuration of topics, brokers and groups",
         config::ConfigArgs => |args, _| ended(config::run(args));
-    apply: "Make topics, configs, ACLs, quotas and schemas match files",
+    apply: "Apply the topics, configs, ACLs, quotas and schemas that files declare",
         setup::apply::ApplyArgs => |args, _| ended(setup::apply::run(args));
     export: "Print topics, configs, ACLs, quotas and schemas as a file for apply",
         setup::export::ExportArgs => |args, _| ended(setup::export::run(args));
-    acl: "Show and change who may do what",
+    acl: "Show and change ACLs",
         acl::AclArgs => |args, _| ended(acl::run(args));
     user: "Show users, create them and set their passwords",
         user::UserArgs => |args, _| ended(user::run(args));
-    login: "Log in with your company account",
+    login: "Log in with single sign-on",
         connect::sign_on::LoginArgs => |args, _| ended(connect::sign_on::run(args));
     logout: "End the login of a profile, also at the identity provider",
         connect::sign_on::LogoutArgs => |args, _| ended(connect::sign_on::log_out(args));
-    whoami: "Show the user and the groups of this login",
+    whoami: "Show the authenticated user and its groups",
         whoami::WhoamiArgs => |args, _| ended(whoami::run(args));
-    audit: "Show who logged in, changed something or was refused",
+    audit: "Show the audit log: authentications, changes and denied requests",
         audit::AuditArgs => |args, _| ended(audit::run(args));
-    quota: "Show and set limits for users, client ids and addresses",
+    quota: "Show and set quotas for users, client ids and IP addresses",
         quota::QuotaArgs => |args, _| ended(quota::run(args));
     cluster: "Show the state of the cluster, and add, drain and remove nodes",
         cluster::ClusterArgs => |args, _| ended(cluster::run(args));

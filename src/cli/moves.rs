@@ -213,4 +213,19 @@ mod tests {
         assert_eq!((rate("1MiB"), rate("1KiB/s")), (Ok(1 << 20), Ok(1024)));
         assert!(rate("0").is_err() && rate("fast").is_err());
     }
+
+    #[test]
+    fn table_shows_a_change_of_only_the_leader() {
+        let planned = Planned {
+            topic: "t".into(),
+            partition: 0,
+            replicas_before: vec![3, 1, 2],
+            replicas: vec![3, 1, 2],
+            size_bytes: 0,
+            topic_id: klamm_base::ids::TopicId::nil(),
+            leader: Some(1),
+        };
+        let text = table(&[planned]);
+        assert!(text.contains("1 -> 3"), "{text}");
+    }
 }

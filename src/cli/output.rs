@@ -29,16 +29,15 @@ const PLAIN: &str = "\x1b[0m";
 
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Format {
-    /// Form of the output
+    /// Print tables and sentences, or JSON with stable field names
     #[arg(long, global = true, value_enum, value_name = "FORM", default_value_t = Output::Text)]
     pub output: Output,
 }
 
+// A doc comment on a variant would switch `--help` of every command to clap's long layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// Tables and sentences
     Text,
-    /// JSON with stable field names
     Json,
 }
 

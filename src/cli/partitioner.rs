@@ -14,8 +14,8 @@ use klamm_client::producer::Partitioner;
 
 #[derive(Args)]
 pub struct PartitionerOption {
-    /// Hash that chooses the partition of a key: murmur2 as in Java, crc32 as in librdkafka, or fnv1a as in Sarama
-    /// [default: the one that fits the existing records, or murmur2]
+    /// Hash that chooses the partition of a key: murmur2 as in Java, crc32 as in librdkafka, or fnv1a as in
+    /// Sarama [default: the hash that matches the existing records, or murmur2]
     #[arg(long, value_name = "HASH", hide_possible_values = true, value_parser = parser())]
     partitioner: Option<Partitioner>,
 }

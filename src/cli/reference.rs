@@ -32,7 +32,7 @@ const OPTIONS_TEXT: &str = "\
 | `-b`, `--bootstrap-server HOST:PORT` | all that need a broker | Brokers to connect to first. Default `127.0.0.1:9092`. Variable `KLAMM_BOOTSTRAP_SERVER` |
 | `--timeout SECONDS` | all that need a broker | Longest time for a request including its retries. Default 30 |
 | `--output text\\|json` | all that print a result | Tables and sentences, or JSON with stable field names. Warnings and errors always go to stderr |
-| `--dry-run` | all that delete or move something | Show what would happen, and change nothing. It does not check the right to make the change, unless Kafka's protocol can validate it |
+| `--dry-run` | all that delete or move something | Show what would happen, and change nothing. Permissions are checked only where Kafka's protocol can validate a request without executing it |
 ";
 
 const COMMON_TEXT: &str = "\
@@ -40,9 +40,9 @@ Topics, groups and transactional ids are arguments. The options of Kafka's tools
 
 `config alter` also takes Kafka's `--add-config` for `--config`, and `topic restore` takes `--replicas` for `--replication-factor`.
 
-Options that at least three commands of a group share are described at the start of the group.
+An option that at least three subcommands share is described once, under their parent command.
 
-Colours and progress bars appear only on a terminal. `NO_COLOR` disables colours.
+Colors and progress bars appear only on a terminal. `NO_COLOR` disables colors.
 
 ## Exit codes
 
@@ -86,7 +86,7 @@ fn page() -> String {
     let login = rows(find("whoami"));
     table(
         &mut text,
-        "| Option for logins | Meaning | Default |",
+        "| Authentication option | Meaning | Default |",
         &login,
     );
     text += &format!("\n{COMMON_TEXT}");

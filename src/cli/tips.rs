@@ -86,6 +86,12 @@ fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
             ..
         } if command.starts_with("backup") => Some("'klamm backup status' shows the state of the backup".into()),
         ClientError::Refused {
+            code: ErrorCode::PolicyViolation,
+            ..
+        } if command == "topic restore" => Some(
+            "'klamm topic list --deleted' shows the trash, and 'klamm backup list' shows the restore points".into(),
+        ),
+        ClientError::Refused {
             code: ErrorCode::TopicAlreadyExists,
             message: Some(message),
             ..
@@ -94,13 +100,13 @@ fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
         ClientError::Refused { .. } if error.to_string().contains("An ACL denies") => None,
         ClientError::Refused { code, subject, .. } => right(*code, subject, command, user),
         ClientError::NotKafka { reason, .. } if reason.contains("expects TLS") => Some(
-            "use --ca FILE with the certificate authority of the cluster, or --tls if the system knows it".into(),
+            "use --ca FILE with the CA certificate of the cluster, or --tls if the system knows it".into(),
         ),
         ClientError::Tls { reason, .. } => of_tls(reason).map(str::to_owned),
         ClientError::Lost(error) => tip(error, command, user),
         ClientError::NoBroker(tried) => tried.iter().find_map(|error| tip(error, command, user)),
         ClientError::Closed { api: Some(_), .. } if user == ANONYMOUS => Some(
-            "the listener may require a login (--user NAME) or TLS (--ca FILE), the broker may refuse public addresses (anonymous.allowed.networks), or it is still joining its cluster".into(),
+            "the listener may require authentication (--user NAME) or TLS (--ca FILE), the broker may refuse public addresses (anonymous.allowed.networks), or it is still joining its cluster".into(),
         ),
         ClientError::Closed { api: Some(_), .. } => Some(
             "the listener may require TLS (--ca FILE), the user may have been deleted, or the broker is still joining its cluster".into(),
@@ -112,17 +118,17 @@ fn tip(error: &ClientError, command: &str, user: &str) -> Option<String> {
 pub fn of_registry(error: &RegistryError) -> Option<String> {
     let tip = match error {
         RegistryError::Unreachable { .. } => {
-            "every node of klamm is a registry: --bootstrap-server HOST:PORT names a node, and --registry URL another registry"
+            "every node of klamm is a registry: --bootstrap-server HOST:PORT specifies a node, and --registry URL another registry"
         }
         RegistryError::NoRegistry { .. } => {
-            "--registry URL names the registry of a Kafka cluster; klamm serves one unless schema.registry.enable is false; a port with TLS needs --ca FILE or an https URL"
+            "--registry URL specifies the registry of a Kafka cluster; klamm serves one unless schema.registry.enable is false; a port with TLS needs --ca FILE or an https URL"
         }
         RegistryError::Tls { why, .. } if why.contains("unknown authority") => {
-            "name the certificate authority with --ca FILE for the brokers, or with --registry-ca FILE for another registry"
+            "specify the CA certificate with --ca FILE for the brokers, or with --registry-ca FILE for another registry"
         }
         RegistryError::Tls { why, .. } => of_tls(why)?,
         RegistryError::Unauthorized { .. } => {
-            "the brokers get the login of --user; another registry gets that of --registry-user, or the same one with --registry-same-login"
+            "--user authenticates to the brokers; for another registry, use --registry-user, or --registry-same-login to send it the same credentials"
         }
         RegistryError::PasswordWithheld { url } => {
             return Some(format!(
@@ -164,7 +170,7 @@ pub fn of_tls(reason: &str) -> Option<&'static str> {
     let tips = [
         (
             "unknown authority",
-            "name the certificate authority of the cluster with --ca FILE",
+            "specify the CA certificate of the cluster with --ca FILE",
         ),
         (
             "requires",
@@ -233,9 +239,9 @@ fn right(code: ErrorCode, subject: &str, command: &str, user: &str) -> Option<St
         _ => return None,
     };
     let login = match user {
-        ANONYMOUS => "log in with --user NAME; or ",
+        ANONYMOUS => "authenticate with --user NAME; or ",
         UNKNOWN_USER => {
-            "'klamm whoami' shows your user and groups, and 'klamm doctor' whether a rule denies this; if none does, "
+            "'klamm whoami' shows your user and groups, and 'klamm doctor' whether an ACL denies this; if none does, "
         }
         _ => "",
     };
@@ -417,6 +423,14 @@ mod tests {
         }
         assert_eq!(right(InvalidRecord, "topic t", "produce", "alice"), None);
         let tip = right(TopicAuthorizationFailed, "topic t", "consume", ANONYMOUS).unwrap();
-        assert!(tip.starts_with("log in with --user NAME"), "{tip}");
+        assert!(tip.starts_with("authenticate with --user NAME"), "{tip}");
+    }
+
+    #[test]
+    fn rejected_restore_gets_a_tip_about_restores() {
+        let error = ClientError::refused("the restore of topic t", ErrorCode::PolicyViolation);
+        let advice = tip(&error, "topic restore", "alice").unwrap();
+        assert!(advice.contains("klamm backup list"), "{advice}");
+        assert!(!advice.contains("link"), "{advice}");
     }
 }

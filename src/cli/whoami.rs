@@ -16,7 +16,7 @@ use klamm_client::times;
 
 #[derive(Args)]
 #[command(
-    after_help = "Shows the user and the groups as the broker sees them. Rules must have exactly these names. The command needs no rights.
+    after_help = "The command shows the user and the groups as the broker sees them. ACLs must use exactly these names. The command needs no permissions.
 
 Examples:
   klamm whoami

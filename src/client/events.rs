@@ -91,7 +91,7 @@ fn note(gap: Gap, nodes: &str) -> String {
         "Rebalances of the groups there are missing, and other events if no other node has a copy.";
     match gap {
         Gap::Silent => format!("No answer from {nodes}. {missing}"),
-        Gap::Starting => format!("Rights cannot be checked yet on {nodes}. {missing}"),
+        Gap::Starting => format!("Permissions cannot be checked yet on {nodes}. {missing}"),
         Gap::Older => format!("Skipped {nodes}: Kafka and older versions of klamm keep no events."),
     }
 }

@@ -154,7 +154,7 @@ pub fn percent(text: &str) -> Result<f64, String> {
     let number = text.trim_end_matches('%').trim();
     number
         .parse()
-        .map_err(|_| "expected a number such as 50; 200 is the time of two processor cores".into())
+        .map_err(|_| "expected a number such as 50; 200 is the time of two CPU cores".into())
 }
 
 /// A name without a type: ACLs call the same user `User:alice`.

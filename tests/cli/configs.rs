@@ -61,7 +61,7 @@ fn all_keys_are_shown_with_documentation() {
     at.fails(
         1,
         "config describe --topic orders retention.mss",
-        &["no key \"retention.mss\"", "did you mean retention.ms?"],
+        &["no config \"retention.mss\"", "did you mean retention.ms?"],
     );
 }
 
@@ -97,5 +97,25 @@ fn brokers_are_configured_at_run_time() {
         2,
         "config alter --topic orders --config retention.ms=soon",
         &["retention.ms=soon"],
+    );
+}
+
+#[test]
+fn static_broker_config_gets_a_tip_where_to_set_it() {
+    let node = TestNode::start(&[]);
+    Terminal::at(&node).fails(
+        1,
+        "config alter --broker 1 --config broker.rack=a",
+        &["needs a restart", "--set broker.rack=VALUE"],
+    );
+}
+
+#[test]
+fn change_of_the_broker_defaults_is_reported_for_all_brokers() {
+    let node = TestNode::start(&[]);
+    assert_eq!(
+        Terminal::at(&node)
+            .ok("config alter --broker-defaults --config log.retention.bytes=1GiB --yes"),
+        "Altered the default configuration of all brokers.\n"
     );
 }

@@ -59,13 +59,13 @@ fn dry_runs_of_deletions_change_nothing() {
             "Would delete the offset",
         ),
         ("user delete alice", "Would delete user alice."),
-        ("acl remove alice", "Would remove the rule"),
+        ("acl remove alice", "Would remove the ACL"),
         ("quota remove alice", "Would remove for"),
         (
             "schema delete orders-value --permanent",
             "Would delete subject orders-value",
         ),
-        ("cluster resume 1", "would get 0 leads back"),
+        ("cluster resume 1", "would lead 0 partitions again"),
     ] {
         let said = at.ok(&format!("{line} --dry-run"));
         assert!(said.contains(says), "{line}: {said}");

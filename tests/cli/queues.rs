@@ -115,3 +115,29 @@ fn line_break_in_a_group_name_stays_text_when_the_group_is_configured() {
         .ok("config alter --group 'a\nb' --config share.auto.offset.reset=earliest");
     assert_eq!(said, "Altered the configuration of group a\\nb.\n");
 }
+
+#[test]
+fn a_worker_prints_no_misleading_note_about_its_start() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create jobs");
+    at.ok_with("a\n", "produce jobs");
+    at.ok("config alter --group workers --config share.auto.offset.reset=earliest");
+    let ran = at.run("consume jobs --share-group workers -n 1");
+    assert_eq!(ran.stdout, "a\n");
+    assert!(
+        !ran.stderr.contains("share.auto.offset.reset"),
+        "{}",
+        ran.stderr
+    );
+
+    at.ok("consume jobs --group billing --from-beginning -n 1");
+    let line = "consume jobs --share-group billing --timeout-ms 5000";
+    let ran = at.run(line);
+    ran.failed(1, line, &["GROUP_ID_NOT_FOUND"]);
+    assert!(
+        !ran.stderr.contains("share.auto.offset.reset"),
+        "{}",
+        ran.stderr
+    );
+}

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use crate::cli::terminal::Terminal;
 use crate::support::TestNode;
+use crate::support::waiting::eventually;
 
 fn lines(text: &str) -> Vec<Value> {
     text.lines()
@@ -360,4 +361,24 @@ fn compressed_batches_are_split_if_they_are_too_large() {
     let input: String = (0..1000).map(|n| format!("{n}\n")).collect();
     at.ok_with(&input, "produce t -z gzip --linger-ms 1000");
     assert_eq!(at.ok("consume t --from-beginning -e"), input);
+}
+
+#[test]
+fn plain_json_for_a_topic_with_a_schema_gets_a_warning() {
+    let node = TestNode::start(&[]);
+    let at = Terminal::at(&node);
+    at.ok("topic create orders plain");
+    at.ok_with("\"int\"", "schema register orders-value -");
+    let warns = |input: &str, line: &str| {
+        let ran = at.pipe(input, line);
+        assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+        ran.stderr.contains("--encode converts JSON")
+    };
+    // The command waits only briefly for the registry.
+    eventually("the warning", || {
+        warns("{\"id\": 1}\n", "produce orders").then_some(())
+    });
+    assert!(!warns("{\"id\": 1}\n", "produce plain"));
+    assert!(!warns("text\n", "produce orders"));
+    assert!(!warns("1\n", "produce orders --encode"));
 }

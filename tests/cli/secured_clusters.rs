@@ -48,7 +48,7 @@ fn node_with_less_security_neither_joins_nor_returns() {
     token.failed(
         0,
         "cluster token",
-        &["--secret-file", "admits no node that is more open"],
+        &["--secret-file", "rejects nodes with weaker security"],
     );
     let command = at.ok(&format!("cluster token --to secret {login}"));
     let secret = fs::read_to_string(at.dir().join("secret")).unwrap();

@@ -72,7 +72,7 @@ fn user_gets_the_rights_that_the_tips_name() {
     let why = |what: &str| at.ok(&format!("acl why alice {what} {AS_ADMIN}"));
     assert!(
         why("write orders")
-            .starts_with("Yes, alice may write topic orders: the rule is: allow User:alice WRITE")
+            .starts_with("Yes, alice may write topic orders: the ACL is: allow User:alice WRITE")
     );
     assert!(why("delete orders").starts_with("No, alice may not delete topic orders"));
     assert!(why("create invoices").starts_with("No, "));
@@ -80,7 +80,7 @@ fn user_gets_the_rights_that_the_tips_name() {
     assert!(why("create invoices").starts_with("Yes, alice may create topic invoices"));
     at.ok(&format!("topic create invoices {AS_ALICE}"));
     at.ok(&format!("acl deny '*' write 'ord*' {AS_ADMIN}"));
-    assert!(why("write orders").contains("the rule is: deny User:* WRITE on topics ord*"));
+    assert!(why("write orders").contains("the ACL is: deny User:* WRITE on topics ord*"));
     at.pipe("two\n", &produce).failed(1, &produce, &[]);
 
     let rules = at.json(&format!("acl list {AS_ADMIN}"));
@@ -96,7 +96,7 @@ fn rules_that_deny_nothing_are_refused() {
     let at = terminal(&broker);
     for (rule, says) in [
         ("alice read '*-pii'", "prefixes such as"),
-        ("'svc-*' read orders", "a rule is for one user"),
+        ("'svc-*' read orders", "an ACL is for one user"),
         ("alice read a,b", "an argument of its own"),
         ("admin read orders", "super.users"),
     ] {
@@ -114,7 +114,7 @@ fn rules_that_deny_nothing_are_refused() {
 fn last_administrator_is_not_locked_out_without_asking() {
     let broker = secured_broker();
     let at = terminal(&broker);
-    let asks = ["no known user could change users and rules", "--yes"];
+    let asks = ["no known user could change users and ACLs", "--yes"];
     at.ok(&format!(
         "user create alice --new-password-file alice {AS_ADMIN}"
     ));

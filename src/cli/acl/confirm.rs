@@ -32,11 +32,11 @@ pub async fn confirm(client: &Client, change: Change<'_>) -> Result {
         None => Ok(()),
         Some(Objection::NoEffect(why)) => Err(CliError::failed_with_tip(
             why,
-            "no rule was added; pass --yes to add it as it is",
+            "no ACL was added; pass --yes to add it as it is",
         )),
         Some(problem) if !io::stdin().is_terminal() => Err(CliError::failed_with_tip(
             format!("{problem}, so nothing was changed"),
-            "first give another user the right with 'klamm acl allow NAME alter --cluster', or pass --yes",
+            "first give another user this permission with 'klamm acl allow NAME alter --cluster', or pass --yes",
         )),
         Some(problem) if is_confirmed(&format!("Careful: {problem}. Continue?")).await => Ok(()),
         Some(_) => Err(CliError::failed("nothing was changed")),

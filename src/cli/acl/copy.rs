@@ -24,7 +24,7 @@ const RULES_PER_REQUEST: usize = 1000;
 
 #[derive(Args)]
 #[command(
-    after_help = "Adds the rules of the source that this cluster lacks, including those about the cluster itself. Later changes at the source need another run. The user at the source needs the right to describe its cluster.
+    after_help = "The command adds the ACLs of the source that this cluster lacks, including those for the cluster resource. Later changes at the source need another run. The user at the source needs DESCRIBE on the source cluster.
 
 Examples:
   klamm acl copy --from old.example:9092 --client-config old.properties --dry-run
@@ -33,17 +33,18 @@ Examples:
 pub struct Copy {
     #[command(flatten)]
     source: SourceOptions,
-    /// Also remove the rules about topics, groups and transactional ids that the source lacks; with --subjects, also those about subjects
+    /// Also remove the ACLs for topics, groups and transactional ids that the source lacks; with --subjects, also
+    /// those for subjects
     #[arg(long)]
     exact: bool,
-    /// Also give the rights to read and write each topic for its subjects in the schema registry
+    /// Also apply the read and write permissions of each topic to its subjects in the schema registry
     #[arg(long)]
     subjects: bool,
     /// Show the changes; change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before rules are removed, before a denial without effect, or before a change that locks the
-    /// administrators out
+    /// Do not ask for confirmation before removing ACLs, adding a deny ACL that has no effect, or locking out the
+    /// administrators
     #[arg(long, short)]
     yes: bool,
 }
@@ -76,7 +77,7 @@ impl Copy {
             && ours.union(&theirs).all(|it| it.resource.kind != Subject)
         {
             note(
-                "warning: no rule is about subjects, so the schema registry refuses these users. --subjects adds rules like those for their topics.",
+                "warning: there are no ACLs for subjects, so the schema registry rejects these users. --subjects adds ACLs like those for their topics.",
             );
         }
         let added: Vec<Acl> = theirs.difference(&ours).cloned().collect();
@@ -92,18 +93,18 @@ impl Copy {
             .collect();
         for acl in added.iter().filter(|it| stops_all_producers(it)) {
             note(format!(
-                "warning: this rule stops the producers in this cluster, too: {acl}"
+                "warning: this ACL stops the producers in this cluster, too: {acl}"
             ));
         }
         let settings = settings::of_authorizer(client).await.unwrap_or_default();
         let no_effect = |acl: &Acl| mistake(acl).or_else(|| settings.unused(&acl.principal));
         for (acl, why) in added.iter().filter_map(|it| Some((it, no_effect(it)?))) {
             note(format!(
-                "warning: this rule has no effect here: {acl}; {why}"
+                "warning: this ACL has no effect here: {acl}; {why}"
             ));
         }
         if added.is_empty() && removed.is_empty() {
-            note("This cluster has all rules of the source.");
+            note("This cluster has all ACLs of the source.");
         }
         if !self.dry_run && !self.yes {
             let names: Vec<String> = removed.iter().map(ToString::to_string).collect();
@@ -138,9 +139,9 @@ impl Copy {
         }
         conclude(format, "rules", outcomes, |name, done| {
             match (done.change, self.dry_run) {
-                (change, true) => format!("Would {change} the rule: {name}."),
-                ("add", false) => format!("Added the rule: {name}."),
-                (_, false) => format!("Removed the rule: {name}."),
+                (change, true) => format!("Would {change} the ACL: {name}."),
+                ("add", false) => format!("Added the ACL: {name}."),
+                (_, false) => format!("Removed the ACL: {name}."),
             }
         })
     }

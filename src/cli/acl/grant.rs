@@ -40,7 +40,7 @@ pub struct Allow {
 
 #[derive(Args)]
 #[command(
-    after_help = "A rule that denies outweighs all that allow, also if it is for only one of the user's groups. It does not apply to super users.
+    after_help = "A deny ACL takes precedence over all allow ACLs, even if it is for only one of the user's groups. It does not apply to super users.
 
 Examples:
   klamm acl deny alice delete '*'
@@ -50,19 +50,18 @@ Examples:
 pub struct Deny {
     #[command(flatten)]
     rules: Rules,
-    /// Add the rule even if a name looks like a pattern or a list, if the user is a super user, if
-    /// the brokers read no groups, or if it locks out the last administrator
+    /// Add the ACL even if a name looks like a pattern or a list, if the user is a super user, if the brokers
+    /// read no groups from tokens, or if it locks out the last administrator
     #[arg(long, short)]
     yes: bool,
 }
 
 #[derive(Args)]
 struct Rules {
-    /// User, such as alice; '*' is everybody, and Group:NAME each user whose token names this group
+    /// User, such as alice; '*' is everybody, and Group:NAME is every user whose token lists this group
     #[arg(value_name = "USER", value_parser = rules::user)]
     user: String,
-    /// What the user does: read, write, create, delete, alter, describe or another operation of
-    /// Kafka; several are separated by commas
+    /// Operations, separated by commas: read, write, create, delete, alter, describe or another Kafka operation
     #[arg(value_name = "OPERATION")]
     operations: Operations,
     #[command(flatten)]
@@ -144,7 +143,7 @@ fn tip_for_subjects(acls: &[Acl]) -> Option<String> {
 async fn create(client: &Client, format: Format, acls: &[Acl]) -> Result {
     if acls.iter().any(is_of_subject) && !knows_subjects(client).await? {
         return Err(CliError::failed_with_tip(
-            "these brokers do not know rules for subjects, so no rule was added",
+            "these brokers do not support ACLs for subjects, so no ACL was added",
             "only versions of klamm with a schema registry have them",
         ));
     }
@@ -166,6 +165,6 @@ async fn create(client: &Client, format: Format, acls: &[Acl]) -> Result {
         )));
     }
     conclude(format, "rules", outcomes, |name, _| {
-        format!("Added the rule: {name}.")
+        format!("Added the ACL: {name}.")
     })
 }

@@ -15,7 +15,7 @@ use klamm_client::acls::settings;
 
 #[derive(Args)]
 #[command(
-    after_help = "With a topic, group or subject, the command shows all rules that concern it, also those for 'orders-*' and '*'. Super users need no rules; 'klamm acl why' knows them.
+    after_help = "With a topic, group or subject, the command shows all ACLs that apply to it, including those for 'orders-*' and '*'. Super users need no ACLs; 'klamm acl why' takes them into account.
 
 Examples:
   klamm acl list
@@ -25,16 +25,16 @@ Examples:
   klamm acl list --output json"
 )]
 pub struct List {
-    /// Show only the rules that concern this user, or Group:NAME
+    /// Show only the ACLs that apply to this user, or Group:NAME
     #[arg(value_name = "USER", value_parser = rules::user)]
     user: Option<String>,
-    /// Show only the rules that concern this topic
+    /// Show only the ACLs that apply to this topic
     #[arg(long, short, value_name = "TOPIC")]
     topic: Vec<String>,
-    /// Show only the rules that concern this group
+    /// Show only the ACLs that apply to this group
     #[arg(long, short, value_name = "GROUP")]
     group: Vec<String>,
-    /// Show only the rules that concern this subject of the schema registry
+    /// Show only the ACLs that apply to this subject of the schema registry
     #[arg(long, value_name = "SUBJECT")]
     subject: Vec<String>,
 }
@@ -66,7 +66,7 @@ impl List {
                 .unused(&acl.principal)
         {
             note(format!(
-                "warning: the rules for groups have no effect: {}",
+                "warning: the ACLs for groups have no effect: {}",
                 escaped(&why)
             ));
         }

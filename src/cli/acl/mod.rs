@@ -36,17 +36,17 @@ pub struct AclArgs {
 
 #[derive(Subcommand)]
 enum AclCommand {
-    /// Allow a user to do something
+    /// Add ACLs that allow operations
     Allow(grant::Allow),
-    /// Deny a user something that other rules allow
+    /// Add ACLs that deny operations
     Deny(grant::Deny),
-    /// Remove rules of a user
+    /// Remove ACLs of a user
     Remove(remove::Remove),
-    /// List the rules
+    /// List ACLs
     List(list::List),
-    /// Say whether a user may do something, and which rule decides
+    /// Check whether a user may perform an operation, and show the deciding ACL
     Why(why::Why),
-    /// Copy the rules of another cluster
+    /// Copy the ACLs of another cluster
     Copy(copy::Copy),
 }
 

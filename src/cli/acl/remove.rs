@@ -15,7 +15,7 @@ use klamm_client::Client;
 
 #[derive(Args)]
 #[command(
-    after_help = "Removes rules that allow and rules that deny, for any address, unless --permission or --from choose. Without a resource, the command lists all matching rules of the user and asks before it removes them. A rule about 'orders-*' is removed only by this name.
+    after_help = "The command removes allow and deny ACLs for any address, unless --permission or --from narrows the selection. Without a resource, it lists all matching ACLs of the user and asks before it removes them. To remove a prefixed ACL, specify exactly its pattern, such as 'orders-*'.
 
 Examples:
   klamm acl remove alice read orders --group billing
@@ -23,21 +23,21 @@ Examples:
   klamm acl remove alice --yes"
 )]
 pub struct Remove {
-    /// User, such as alice, or Group:NAME; '*' is the rules for everybody
+    /// User, such as alice, or Group:NAME; '*' selects the ACLs for all users
     #[arg(value_name = "USER", value_parser = rules::user)]
     user: String,
-    /// Operations of the rules [default: any]
+    /// Operations of the ACLs [default: any]
     #[arg(value_name = "OPERATION")]
     operations: Option<Operations>,
     #[command(flatten)]
     resources: Resources,
-    /// Only rules that allow, or only rules that deny
+    /// Only allow ACLs, or only deny ACLs
     #[arg(long, value_name = "allow|deny", value_parser = permission)]
     permission: Option<AclPermission>,
-    /// Only rules for exactly this address or network; '*' is the rules for any address
+    /// Only ACLs for exactly this address or network; '*' selects the ACLs for any address
     #[arg(long, value_name = "ADDRESS")]
     from: Vec<String>,
-    /// Remove the rules without asking, even those of the last administrator
+    /// Remove the ACLs without asking, even those of the last administrator
     #[arg(long, short)]
     yes: bool,
     /// Show what would be removed; change nothing
@@ -51,8 +51,8 @@ impl Remove {
         let found = self.matching(all);
         if found.is_empty() {
             return Err(CliError::failed_with_tip(
-                format!("no such rule of {}", self.user),
-                "'klamm acl list' shows all rules",
+                format!("{} has no such ACL", self.user),
+                "'klamm acl list' shows all ACLs",
             ));
         }
         if self.resources.all().is_empty() {
@@ -82,7 +82,7 @@ impl Remove {
             } else {
                 "Removed"
             };
-            format!("{verb} the rule: {name}.")
+            format!("{verb} the ACL: {name}.")
         })
     }
 

@@ -29,7 +29,7 @@ pub struct Resources {
     /// Subject of the schema registry, such as orders-value; can end in '*', too
     #[arg(long, value_name = "SUBJECT")]
     pub subject: Vec<String>,
-    /// The cluster: creating topics, configuring brokers, changing rules and users
+    /// The cluster: creating topics, configuring brokers, changing ACLs and users
     #[arg(long)]
     pub cluster: bool,
     /// Delegation token

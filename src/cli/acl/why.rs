@@ -24,7 +24,7 @@ use klamm_network::security::{Groups, Principal};
 
 #[derive(Args)]
 #[command(
-    after_help = "The command reads the rules and the super users of the cluster, and decides like its brokers. The cluster does not store the groups of a user, so name them with --member-of; 'klamm whoami' shows them to that user.
+    after_help = "The command reads the ACLs and the super users of the cluster, and decides like its brokers. The cluster does not store the groups of a user, so specify them with --member-of; 'klamm whoami' shows them to that user.
 
 Examples:
   klamm acl why alice write orders
@@ -34,15 +34,15 @@ Examples:
   klamm acl why alice read orders --from 10.0.0.7 --output json"
 )]
 pub struct Why {
-    /// User, such as alice; Group:NAME is a member of this group without rules of its own
+    /// User, such as alice; Group:NAME is a member of this group without ACLs of its own
     #[arg(value_name = "USER", value_parser = rules::user)]
     user: String,
-    /// What the user wants to do
+    /// Operation to check
     #[arg(value_name = "OPERATION", value_parser = rules::operation)]
     operation: AclOperation,
     #[command(flatten)]
     resources: Resources,
-    /// Group that the user's token names; repeat it for each group
+    /// Group that the user's token lists; repeat it for each group
     #[arg(long, value_name = "GROUP")]
     member_of: Vec<String>,
     /// The user's token lacks the groups claim, so the deny ACLs of all groups apply
@@ -72,7 +72,7 @@ impl Why {
         let resources = self.resources.all();
         if resources.is_empty() {
             return Err(CliError::Usage(
-                "name what the user wants to use: a TOPIC, --group GROUP, --transactional-id ID, --subject SUBJECT or --cluster".into(),
+                "specify a resource: a TOPIC, --group GROUP, --transactional-id ID, --subject SUBJECT or --cluster".into(),
             ));
         }
         let acls = match wire::all(client).await {
@@ -124,7 +124,7 @@ impl Why {
         let is_taken = topic.is_ok_and(|it| !is_audit_log(AUDIT, it.id));
         if !is_taken && !matches!(self.operation, Read | Describe | DescribeConfigs) {
             note(format!(
-                "The answer is only about the rules. No client can change {AUDIT}, because it is the audit log."
+                "The answer considers only ACLs. No client can change {AUDIT}, because it is the audit log."
             ));
         }
         is_taken
@@ -165,7 +165,7 @@ impl Why {
             let more = if groups.len() > NAMED { ", …" } else { "" };
             let named = Vec::from_iter(groups.into_iter().take(NAMED).map(escaped)).join(", ");
             note(format!(
-                "The answer is for a user without groups. There are also rules for {named}{more}; name the user's groups with --member-of, or add --unknown-groups if its token has no groups claim."
+                "The answer is for a user without groups. There are also ACLs for {named}{more}; specify the user's groups with --member-of, or add --unknown-groups if its token has no groups claim."
             ));
         }
     }
@@ -236,17 +236,17 @@ impl Why {
             );
         };
         let why = match by {
-            Rule::Acl(acl) => format!("the rule is: {acl}"),
+            Rule::Acl(acl) => format!("the ACL is: {acl}"),
             Rule::SuperUser(group) if group.starts_with(GROUP) => {
                 format!("{group} is in super.users")
             }
             Rule::SuperUser(_) => format!("{name} is a super user (super.users)"),
-            Rule::AuditLog => "the audit log needs a rule with its whole name".into(),
-            Rule::NoneAllows => "there are rules for it, but none allows this".into(),
+            Rule::AuditLog => "the audit log needs a literal ACL with its name".into(),
+            Rule::NoneAllows => "the resource has ACLs, but none allows this".into(),
             Rule::NoAcl if allowed => {
-                "there is no rule for it, and allow.everyone.if.no.acl.found is true".into()
+                "the resource has no ACL, and allow.everyone.if.no.acl.found is true".into()
             }
-            Rule::NoAcl => "there is no rule for it".into(),
+            Rule::NoAcl => "the resource has no ACL".into(),
         };
         format!("{}: {why}.", begin(allowed))
     }
@@ -256,7 +256,7 @@ async fn settings(client: &Client) -> Settings {
     let read = settings::of_authorizer(client).await;
     read.unwrap_or_else(|error| {
         note(format!(
-            "cannot read the super users, so the answer is for a user who is none: {error}"
+            "cannot read the super users, so the answer assumes that the user is not a super user: {error}"
         ));
         Settings::default()
     })

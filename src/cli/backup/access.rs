@@ -27,7 +27,7 @@ const OF_RESTORE: [&str; 3] = ["node.id", "schema.registry.topic", "log.dir.min.
 
 #[derive(Args)]
 pub struct Direct {
-    /// Read the bucket at this `remote.log.storage.url`, and ask no cluster
+    /// Read the bucket at this `remote.log.storage.url`, without connecting to a cluster
     #[arg(long, value_name = "URL")]
     from_bucket: Option<String>,
     /// With --from-bucket: the configuration of a node, for `rsm.config.*`

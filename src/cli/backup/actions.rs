@@ -28,7 +28,7 @@ const MAX_LISTED: usize = 20;
 
 #[derive(Args)]
 #[command(
-    after_help = "The restore point has all records that were acknowledged before the command began. The exit code is 1 if it lacks some of them, or if there is none. The other partitions are uploaded in any case.
+    after_help = "The restore point has all records that were acknowledged before the command began. The exit code is 1 if the restore point lacks some of them, or cannot be taken. The available partitions are uploaded in either case.
 
 Examples:
   klamm backup now"
@@ -37,14 +37,14 @@ pub struct Now {}
 
 #[derive(Args)]
 #[command(
-    after_help = "It downloads the newest restore point once. A leader that still has the records of a bad object uploads them again. The exit code is 1 if an object is missing or damaged, or if the backup is late.
+    after_help = "The command downloads the newest restore point once. A leader that still has the records of a bad object uploads them again. The exit code is 1 if an object is missing or damaged, or if the backup is late.
 
 Examples:
   klamm backup verify
   klamm backup verify --at '2h ago' --from-bucket s3://bucket/klamm"
 )]
 pub struct Verify {
-    /// Verify the restore to this time, such as '2h ago'
+    /// Verify the last restore point before this time, such as '2h ago'
     #[arg(long, value_name = "TIME", value_parser = when::past)]
     at: Option<TimestampMs>,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub struct Verify {
 
 #[derive(Args)]
 #[command(
-    after_help = "Use it to erase deleted records from the bucket, or to make room in a full one. It takes a new restore point, which is the only one afterwards. Then it looks at the bucket: the exit code is 1 if deleted records are left, and the command names their partitions.
+    after_help = "Use this command to erase deleted records from the bucket, or to free space in a full bucket. It takes a new restore point, and deletes all earlier ones. Then it checks the bucket. If deleted records are left, it lists their partitions and exits with 1.
 
 Examples:
   klamm backup purge --dry-run
@@ -240,7 +240,7 @@ impl Verify {
 fn judge_check(check: Option<Check>, point_ms: Option<TimestampMs>) -> Result {
     let Some(check) = check else {
         note(
-            "It is unknown whether the backup is late, because the bucket does not say when it was last found complete.",
+            "It is unknown whether the backup is late, because the bucket does not record when the backup was last complete.",
         );
         return Ok(());
     };
@@ -250,7 +250,7 @@ fn judge_check(check: Option<Check>, point_ms: Option<TimestampMs>) -> Result {
     }
     Err(CliError::failed_with_tip(
         format!(
-            "the backup is late: its cluster has last found it complete {} ago",
+            "the backup is late: it was last known to be complete {} ago",
             span(age_ms as f64 / 1000.0)
         ),
         "if the cluster runs, 'klamm backup status' says why it uploads nothing",
@@ -286,7 +286,7 @@ impl Purge {
         })?;
         report.check(
             "the bucket may still have deleted records",
-            "remove these causes, and purge again; 'klamm cluster status' names others",
+            "remove these causes, and purge again; 'klamm cluster status' shows other causes",
         )
     }
 }

@@ -16,7 +16,7 @@ use klamm_tier::restore;
 
 #[derive(Args)]
 #[command(
-    after_help = "The times are for --at of 'klamm topic restore' and 'klamm backup restore'. A partial restore point lacks the newest records of some partitions. Without --from-bucket, the exit code is 1 if the backup is late.
+    after_help = "You can pass the listed times to --at of 'klamm topic restore' and 'klamm backup restore'. A partial restore point lacks the newest records of some partitions. Without --from-bucket, the exit code is 1 if the backup is late.
 
 Examples:
   klamm backup list

@@ -17,7 +17,7 @@ use super::runtime;
 
 #[derive(Args)]
 #[command(
-    after_help = "A restore point is one moment of the whole cluster: it has every transaction whole or not at all, and no group is ahead of its records. A cluster with remote.log.storage.url takes one every remote.copy.interval.ms. 'klamm topic restore' brings a topic back, and 'klamm backup restore' a cluster. 'klamm serve --temporary --from-bucket URL' rehearses that.
+    after_help = "A restore point is a consistent snapshot of the whole cluster: it contains no partial transaction, and no committed offset beyond its records. A cluster with remote.log.storage.url takes one every remote.copy.interval.ms. 'klamm topic restore' brings a topic back, and 'klamm backup restore' a cluster. 'klamm serve --temporary --from-bucket URL' runs a restore drill.
 
 Examples:
   klamm backup status
@@ -41,11 +41,11 @@ enum BackupCommand {
     Status(status::Status),
     /// Take a restore point, and wait until it is in the bucket
     Now(actions::Now),
-    /// List the restore points, and the deleted topics that can return
+    /// List the restore points, and the deleted topics that can be restored
     List(list::List),
     /// Read and check everything that a restore needs
     Verify(actions::Verify),
-    /// Make the data directory of a new cluster from a backup
+    /// Restore a backup into the data directory of a new cluster
     Restore(restore::Restore),
     /// Make a restored cluster the owner of its bucket
     TakeOver(status::TakeOver),

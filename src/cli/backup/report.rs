@@ -311,7 +311,7 @@ impl Report {
         };
         let Some(time) = self.restore_point.filter(|_| !self.may_be_torn) else {
             return text
-                + "Partitions end at different times, so the last transactions may be torn.\n";
+                + "Partitions end at different times, so the last transactions may be incomplete.\n";
         };
         if self.complete_to == Some(time) {
             text += "Transactions and groups are as they were at that restore point.\n";
@@ -341,7 +341,7 @@ impl Report {
             text += match self.may_be_torn {
                 true => ". Leave out --at to restore them.\n",
                 false => {
-                    ". --latest restores all uploads, but can tear transactions, and put applications ahead of their records.\n"
+                    ". --latest restores all uploads, but can leave partial transactions, and committed offsets beyond the restored records.\n"
                 }
             };
         }
@@ -364,7 +364,7 @@ impl Report {
         let kinds = [
             ("These later changes apply, too", &self.kept_revocations),
             (
-                "These users were deleted later, and can log in again",
+                "These users were deleted later, and can authenticate again",
                 &self.deleted_users,
             ),
             (
@@ -413,12 +413,12 @@ impl Report {
                 .map(|it| escaped(it).to_string())
                 .collect();
             text += &format!(
-                "   It had these keys, among others: {}\n",
+                "   The original configuration had these configs, among others: {}\n",
                 settings.join(" ")
             );
         }
         if self.is_secured {
-            text += "   The cluster was secured, so the node needs the same security keys. If it used --secure, add\n   \
+            text += "   The cluster was secured, so the node needs the same security configs. If it used --secure, add\n   \
                      --secure --secret-file FILE. With another secret than the former one, clients need a new ca.pem.\n";
         }
         if self.has_audit_log {
@@ -447,7 +447,7 @@ impl Report {
         }
         if !self.links.is_empty() {
             text += &format!(
-                "These links are paused, and need their logins again: {}.\n",
+                "These links are paused, and need their credentials again: {}.\n",
                 list(&self.links)
             );
         }

@@ -24,7 +24,7 @@ const MAX_LISTED: usize = 20;
 
 #[derive(Args)]
 #[command(
-    after_help = "It restores the newest restore point into the empty data directory of one node, and only reads the bucket. If it is interrupted, repeat it. To look at a backup, or to rehearse, use 'klamm serve --temporary --from-bucket URL'.
+    after_help = "The command restores the newest restore point into the empty data directory of one node, and never writes to the bucket. If it is interrupted, repeat it. To inspect a backup, or for a restore drill, use 'klamm serve --temporary --from-bucket URL'.
 
 Examples:
   klamm backup restore --from-bucket s3://bucket/klamm --config klamm.toml --dry-run
@@ -60,10 +60,11 @@ pub struct Choice {
     /// Restore the last restore point before this time, such as '2h ago'
     #[arg(long, value_name = "TIME", value_parser = when::past, requires = "from_bucket")]
     at: Option<TimestampMs>,
-    /// Restore all uploads up to --at instead of a restore point, which can leave partial transactions
+    /// Restore everything that was uploaded up to --at, instead of a restore point. Transactions can then be
+    /// incomplete
     #[arg(long, requires = "from_bucket")]
     latest: bool,
-    /// Restore only these topics, and those with offsets and schemas
+    /// Restore only these topics, plus the internal topics that store group offsets and schemas
     #[arg(
         long,
         value_name = "TOPICS",
@@ -194,7 +195,7 @@ pub async fn write(objects: Objects, plan: Arc<Plan>, target: Target) -> Result<
     .await;
     written.map_err(|error| match error {
         RestoreError::Refused { .. } => failed(error),
-        RestoreError::Missing { .. } => CliError::failed_with_tip(error.to_string(), "bring it back, or leave its records out with --accept-missing; the command continues where it has stopped"),
+        RestoreError::Missing { .. } => CliError::failed_with_tip(error.to_string(), "put the object back, or leave its records out with --accept-missing; the command continues where it has stopped"),
         error => CliError::failed_with_tip(error.to_string(), "remove the cause and repeat the command; it continues where it has stopped"),
     })
 }
@@ -216,6 +217,6 @@ pub fn check_complete(plan: &Plan) -> Result {
     Err(CliError::Several {
         message: "objects of the backup are missing or damaged".into(),
         items,
-        tip: Some("bring them back, choose an earlier restore point with --at, leave their topics out with --topics, or leave their records out with --accept-missing".into()),
+        tip: Some("put the objects back, choose an earlier restore point with --at, leave their topics out with --topics, or leave their records out with --accept-missing".into()),
     })
 }

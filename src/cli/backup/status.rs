@@ -21,7 +21,7 @@ const SETTLING: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(
-    after_help = "Sizes are those of one replica. AGE is that of the oldest record that is not uploaded. The exit code is 1 if a node uploads nothing, or if the newest complete restore point is older than twice the interval and a minute.
+    after_help = "Sizes count one replica. AGE is the age of the oldest record that is not uploaded yet. The exit code is 1 if a node uploads nothing, or if the newest complete restore point is older than twice remote.copy.interval.ms plus one minute.
 
 Examples:
   klamm backup status"
@@ -39,10 +39,11 @@ pub struct TakeOver {
     /// Take the bucket over without asking
     #[arg(long, short)]
     yes: bool,
-    /// Give up the records that the owner has uploaded since this cluster was restored, copied or rolled back
+    /// Accept the loss of the records that the owner has uploaded since this cluster was restored, copied or
+    /// rolled back
     #[arg(long)]
     accept_loss: bool,
-    /// Show the owner, and what would be given up; change nothing
+    /// Show the owner, and what would be lost; change nothing
     #[arg(long)]
     dry_run: bool,
 }
@@ -70,7 +71,7 @@ impl TakeOver {
                 note(question(&backup));
                 return Err(CliError::failed_with_tip(
                     "nothing was changed",
-                    "to keep the newer records, stop the owner, and restore again with 'klamm backup restore'; to give them up, add --accept-loss",
+                    "to keep the newer records, stop the owner, and restore again with 'klamm backup restore'; to discard them, add --accept-loss",
                 ));
             }
             // A temporary copy refuses, and says why.

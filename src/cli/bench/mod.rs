@@ -49,7 +49,7 @@ enum WorkloadArgs {
     ApiVersions(With<api_versions::ApiVersions>),
     /// Measure produce throughput, or latency at a fixed rate
     Produce(With<produce::Produce>),
-    /// Measure produce requests that wait for the disk
+    /// Measure produce requests that wait for fsync
     Flush(With<produce::FlushBench>),
     /// Measure fetches from the page cache
     Fetch(With<fetch::Fetch>),

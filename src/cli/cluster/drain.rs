@@ -21,7 +21,7 @@ const INCOMPLETE: &str = "This user may not describe all topics, so these number
 
 #[derive(Args)]
 #[command(
-    after_help = "The node keeps its replicas and continues to copy them. It stays drained, also over restarts, until 'klamm cluster resume'. It still leads a partition if no other replica is in sync.
+    after_help = "The node keeps its replicas and continues to copy them. It stays drained, even across restarts, until 'klamm cluster resume'. It still leads a partition if no other replica is in sync.
 
 Examples:
   klamm cluster drain 2 --dry-run
@@ -31,7 +31,7 @@ pub struct Drain {
     /// Node to drain
     #[arg(value_name = "ID")]
     node: BrokerId,
-    /// Show how many leads would move; change nothing
+    /// Show how many partitions would get another leader; change nothing
     #[arg(long)]
     dry_run: bool,
 }
@@ -47,10 +47,11 @@ pub struct Resume {
     /// Node to resume
     #[arg(value_name = "ID")]
     node: BrokerId,
-    /// Do not wait for replicas that are catching up; the periodic elections give them their leads
+    /// Do not wait for replicas that are catching up; the periodic preferred leader election makes them leaders
+    /// later
     #[arg(long)]
     no_wait: bool,
-    /// Show how many leads would return; change nothing
+    /// Show how many partitions the node would lead again; change nothing
     #[arg(long)]
     dry_run: bool,
 }
@@ -115,23 +116,23 @@ impl Drain {
 
 impl Drained {
     fn text(&self) -> String {
-        let (node, moved) = (self.node, plural(self.moved_leads as i64, "lead"));
+        let (node, moved) = (self.node, plural(self.moved_leads as i64, "partition"));
         let mut text = match self.drained {
             true => format!(
-                "Node {node} is drained, and has passed on {moved}. 'klamm cluster resume {node}' ends that.\n"
+                "Node {node} is drained, and has transferred the leadership of {moved}. 'klamm cluster resume {node}' ends the drain.\n"
             ),
-            false => format!("Node {node} would pass on {moved}.\n"),
+            false => format!("Node {node} would transfer the leadership of {moved}.\n"),
         };
         if !self.remaining_leads.is_empty() {
             text += &format!(
-                "It keeps {} that no other node can take now, such as {}.\n",
-                plural(self.remaining_leads.len() as i64, "lead"),
+                "It still leads {} that no other node can lead now, such as {}.\n",
+                plural(self.remaining_leads.len() as i64, "partition"),
                 list(self.remaining_leads.iter().take(NAMED))
             );
         }
         if self.waiting_leads > 0 {
             text += &format!(
-                "It passes on {} of them when a follower has caught up. 'klamm cluster status' shows what it still leads.\n",
+                "It transfers {} of them when a follower has caught up. 'klamm cluster status' shows what it still leads.\n",
                 self.waiting_leads
             );
         }
@@ -156,8 +157,8 @@ impl Resume {
                 hides_topics: client.hides_topics().await?,
             };
             return format.print(&answer, || {
-                let leads = plural(answer.missing_leads as i64, "lead");
-                let text = format!("Node {node} would get {leads} back.\n");
+                let leads = plural(answer.missing_leads as i64, "partition");
+                let text = format!("Node {node} would lead {leads} again.\n");
                 match answer.hides_topics {
                     true => format!("{text}{INCOMPLETE}\n"),
                     false => text,
@@ -200,7 +201,7 @@ impl Resume {
             let later = match answer.missing_leads {
                 0 => String::new(),
                 count => format!(
-                    " It gets {count} more from the periodic elections, once it is in sync."
+                    " It gets {count} more from the periodic preferred leader election, once it is in sync."
                 ),
             };
             let text = format!("Node {node} is no longer drained, and leads {leads}.{later}\n");

@@ -15,7 +15,7 @@ use klamm_protocol::events::LIMIT_MAX;
 
 #[derive(Args)]
 #[command(
-    after_help = "Events are fencings, elections, changes of in-sync replicas, moves, repairs and rebalances of groups, each with its cause. Changes of topics, configurations, users, quotas and ACLs, offset resets and deleted groups name the client that requested them. The command needs no controller, and says which nodes did not answer.
+    after_help = "Events are fencings, elections, ISR changes, reassignments, repairs and group rebalances, each with its cause. For changes of topics, configs, users, quotas and ACLs, for offset resets and for deleted groups, the event shows the client that made the request. The command needs no controller, and says which nodes did not answer.
 
 Examples:
   klamm cluster events --since 1h

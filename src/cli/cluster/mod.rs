@@ -48,17 +48,17 @@ enum ClusterCommand {
     Events(events::EventsCommand),
     /// Print the command with which another node joins the cluster
     Token(token::Token),
-    /// Even out replicas, leaders and bytes over the nodes and racks
+    /// Reassign partitions to balance replicas, leaders and bytes across nodes and racks
     Rebalance(rebalance::Rebalance),
-    /// Move the leads of a node to others, and keep them away, for maintenance
+    /// Transfer a node's partition leadership to other nodes until it is resumed
     Drain(drain::Drain),
-    /// Give a drained node its leads back
+    /// Return partition leadership to a drained node
     Resume(drain::Resume),
-    /// Move the replicas of nodes to others, and remove the nodes
+    /// Reassign the replicas of nodes to other nodes, and remove the nodes
     Remove(remove::Remove),
     /// Elect the preferred leaders, or leaders for partitions that have none
     Elect(elect::Elect),
-    /// Continue from stopped nodes after the majority is lost, or from copies of their directories
+    /// Recover a cluster that has lost its quorum, or create one from copies of data directories
     Recover(recover::Recover),
     /// Show a summary of the cluster
     Info(info::Info),

@@ -145,7 +145,7 @@ impl MoveLogs {
             Some(at) if dirs[at].error.is_none() => Ok(at),
             Some(_) => Err(CliError::failed_with_tip(
                 format!("the log directory {path:?} of node {node} is offline"),
-                "'klamm cluster status' names the cause",
+                "'klamm cluster status' shows the cause",
             )),
             None => Err(CliError::failed_with_tip(
                 format!("node {node} has no log directory {path:?}"),
@@ -224,7 +224,7 @@ impl MoveLogs {
                 "{} of {all} moves ended early, such as that of {topic}-{partition} to {to}",
                 failed.len()
             ),
-            "they were cancelled, or their replicas were deleted, or they failed. 'klamm cluster status' names the cause of a failure",
+            "they were cancelled, or their replicas were deleted, or they failed. 'klamm cluster status' shows the cause of a failure",
         ))
     }
 

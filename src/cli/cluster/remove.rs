@@ -23,11 +23,11 @@ const ATTEMPTS: usize = 3;
 
 #[derive(Args)]
 #[command(
-    after_help = "The nodes become leaving: they get no new replicas, and their replicas move to other nodes, a few per node at a time. The command then asks to stop the nodes that run, and removes them. For a node that is lost for good, the other nodes copy from the replicas that are left.
+    after_help = "The command marks the nodes as leaving: they get no new replicas, and their replicas move to other nodes, a few per node at a time. The command then asks you to stop the nodes, and removes them. If a node is permanently lost, the other nodes copy from the remaining replicas.
 
 The command changes nothing if the other nodes are too few, or have too little free space. It also refuses if a partition of the nodes is offline, or if the user may not describe all topics.
 
-If the command is interrupted, the moves continue and the nodes stay leaving. Run it again to finish, or with --cancel.
+If the command is interrupted, the reassignments continue, and the nodes stay marked as leaving. Run it again to finish, or with --cancel.
 
 Examples:
   klamm cluster remove 3 --dry-run
@@ -39,10 +39,11 @@ pub struct Remove {
     /// Nodes to remove
     #[arg(value_name = "ID", required = true, value_delimiter = ',')]
     nodes: Vec<BrokerId>,
-    /// Show the moves, their bytes and their time; change nothing
+    /// Show the reassignments, the bytes to copy and the estimated time; change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Bytes per second into, and out of, each node until all moves have ended [default: reassignment.throttled.rate]
+    /// Throttle each node to this many bytes per second, in each direction, until all reassignments have ended
+    /// [default: reassignment.throttled.rate]
     #[arg(long, value_name = "SIZE", value_parser = moves::rate)]
     rate: Option<i64>,
     /// Only empty the nodes; they stay in the cluster, and get no replicas until --cancel
@@ -51,7 +52,7 @@ pub struct Remove {
     /// Accept that replicas share a rack because another node is down
     #[arg(long)]
     force: bool,
-    /// Let the nodes stay; partitions that are being copied keep their previous replicas
+    /// Cancel the removal; partitions that are being copied keep their previous replicas
     #[arg(long, conflicts_with_all = ["dry_run", "rate", "keep", "force"])]
     cancel: bool,
 }
@@ -171,7 +172,7 @@ impl Remove {
                 }
             } else if removal.has_trash && !std::mem::replace(&mut has_told_of_trash, true) {
                 note(
-                    "Waiting for the moves of deleted topics, which 'klamm topic list --deleted' shows.",
+                    "Waiting for the reassignments of deleted topics, which 'klamm topic list --deleted' shows.",
                 );
             }
             sleep(INTERVAL).await;
@@ -194,7 +195,7 @@ impl Remove {
         if let Some(futile) = removal.next_moves().iter().find(is_futile) {
             return Err(CliError::failed_with_tip(
                 format!(
-                    "the move of partition {} was cancelled or given up",
+                    "the reassignment of partition {} was cancelled or abandoned",
                     futile.name()
                 ),
                 "'klamm cluster events' shows why; run the command again to continue, or with --cancel",
@@ -218,7 +219,7 @@ impl Remove {
             format!(
                 "The cluster keeps {}. Cancelled {}. Partitions that have already moved stay where they are, until 'klamm cluster rebalance'.\n",
                 named(&self.nodes),
-                plural(cancelled as i64, "move")
+                plural(cancelled as i64, "reassignment")
             )
         })
     }

@@ -32,8 +32,8 @@ pub struct Token {
     /// Write the secret to this new file, for 'klamm serve --secret-file', and do not print it
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     to: Option<PathBuf>,
-    /// Write a new secret before the current one, to change it. The cluster stays as it is until its
-    /// nodes are restarted with the file
+    /// Start a rotation of the cluster secret: write a new secret and the current one to the file. Nothing
+    /// changes until the nodes are restarted with that file
     #[arg(long, requires = "to")]
     rotate: bool,
 }
@@ -97,7 +97,7 @@ impl Token {
         }
         if security == Security::Configured {
             note(
-                "\nThis cluster is secured, and admits no node that is more open. Write the security keys of this node to klamm.toml.",
+                "\nThis cluster is secured, and rejects nodes with weaker security. Copy the security configs of this node to the klamm.toml of the new node.",
             );
         }
         if is_loopback(&address.host) {
@@ -146,7 +146,7 @@ fn write(path: &Path, secrets: &Secrets) -> Result {
                     "{} exists, and may have the only copy of another secret",
                     path.display()
                 ),
-                "name a new file with --to",
+                "specify a new file with --to",
             ),
             _ => CliError::file("create", path)(error),
         })

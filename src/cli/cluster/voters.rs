@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Args)]
 #[command(
-    after_help = "The cluster chooses its voters by itself. A node that you add keeps its vote, and one that you remove gets none, until 'auto' leaves the choice to the cluster again. A change continues if the command is interrupted.
+    after_help = "The cluster chooses its voters by itself. A node that you add stays a voter, and a node that you remove never becomes one, until 'auto' returns the choice to the cluster. A change continues if the command is interrupted.
 
 Examples:
   klamm cluster voters
@@ -35,11 +35,11 @@ pub struct Voters {
 
 #[derive(Subcommand)]
 enum Change {
-    /// Give a node a vote, and keep it
+    /// Make a node a permanent voter
     #[command(after_help = "Examples:
   klamm cluster voters add 4 --dry-run")]
     Add(Target),
-    /// Take the vote from a node; it stays in the cluster
+    /// Remove a node from the voters; it stays in the cluster
     #[command(after_help = "Examples:
   klamm cluster voters remove 1")]
     Remove(Target),
@@ -194,7 +194,7 @@ pub(super) async fn require_other_voter(client: &Client, nodes: &[BrokerId]) -> 
 pub(super) async fn pass_on_only_vote(client: &Client, node: BrokerId) -> Result {
     if client.voters().await? == [node].into() {
         note(format!(
-            "Node {node} is the only voter. Giving its vote to another node."
+            "Node {node} is the only voter. Making another node a voter."
         ));
         decide(client, node, Voting::Never).await?;
     }

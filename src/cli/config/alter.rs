@@ -11,6 +11,7 @@ use crate::output::Format;
 use crate::settings::{Setting, meant};
 use klamm_base::ErrorCode;
 use klamm_base::config::def::Scope;
+use klamm_base::config::key::Update;
 use klamm_base::visible::escaped;
 use klamm_client::Client;
 use klamm_client::configs::{ConfigChange, ConfigResource};
@@ -40,7 +41,7 @@ pub struct Alter {
     /// Validate only; change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask if the change deletes records
+    /// Do not ask for confirmation when the change deletes records
     #[arg(long, short)]
     yes: bool,
 }
@@ -80,21 +81,28 @@ impl Alter {
             let keys = settings
                 .map(|setting| &setting.key)
                 .chain(&self.delete_config);
-            return Err(match meant(scope(&resource), keys) {
-                Some(meant) => CliError::failed_with_tip(error.to_string(), meant),
+            let keys: Vec<&String> = keys.collect();
+            let is_invalid = error.code() == Some(ErrorCode::InvalidRequest);
+            let tip = meant(scope(&resource), &keys)
+                .or_else(|| where_to_set(&resource, &keys).filter(|_| is_invalid));
+            return Err(match tip {
+                Some(tip) => CliError::failed_with_tip(error.to_string(), tip),
                 None => error.into(),
             });
         }
         let name = resource.describe();
-        let what = escaped(&name);
+        let what = match resource {
+            ConfigResource::BrokerDefault => "default configuration of all brokers".to_owned(),
+            _ => format!("configuration of {}", escaped(&name)),
+        };
         format.print(
             &Altered {
                 resource: name.clone(),
                 altered: !self.dry_run,
             },
             || match self.dry_run {
-                false => format!("Altered the configuration of {what}.\n"),
-                true => format!("The configuration of {what} would be altered.\n"),
+                false => format!("Altered the {what}.\n"),
+                true => format!("The {what} would be altered.\n"),
             },
         )
     }
@@ -126,6 +134,21 @@ impl Alter {
         }
         Ok(changes)
     }
+}
+
+/// The tip for a broker config that cannot be changed at run time.
+fn where_to_set(resource: &ConfigResource, keys: &[&String]) -> Option<String> {
+    if !matches!(
+        resource,
+        ConfigResource::Broker(_) | ConfigResource::BrokerDefault
+    ) {
+        return None;
+    }
+    let mut known = keys.iter().filter_map(|name| scope(resource).find(name));
+    let name = known.find(|key| key.update == Update::ReadOnly)?.name;
+    Some(format!(
+        "{name} needs a restart; set it in the node's configuration file, or start the node with --set {name}=VALUE"
+    ))
 }
 
 /// Brackets around lists are optional. Kafka's tool requires them, because it separates keys by

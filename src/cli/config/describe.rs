@@ -78,9 +78,9 @@ impl Describe {
                     format!("Not set on {what}: {}.", self.keys.join(", "))
                 }
                 false => {
-                    format!("No keys are set on {what}. --all shows the values that apply.")
+                    format!("No configs are set on {what}. --all shows the values that apply.")
                 }
-                true => format!("The broker has no configuration keys for {what}."),
+                true => format!("The broker has no configs for {what}."),
             });
         }
         format.print(&rows, || {
@@ -111,13 +111,13 @@ impl Describe {
         for key in &self.keys {
             let may_be_unset = is_broker && is_listed_only_if_set(key);
             if !may_be_unset && !entries.iter().any(|entry| entry.name == *key) {
-                let message = format!("{} has no key {key:?}", resource.describe());
+                let message = format!("{} has no config {key:?}", resource.describe());
                 return Err(
                     match nearest(key, entries.iter().map(|entry| entry.name.as_str())) {
                         Some(nearest) => {
                             CliError::failed_with_tip(message, format!("did you mean {nearest}?"))
                         }
-                        None => CliError::failed_with_tip(message, "--all shows every key"),
+                        None => CliError::failed_with_tip(message, "--all shows every config"),
                     },
                 );
             }

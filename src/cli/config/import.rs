@@ -19,8 +19,7 @@ use klamm_client::words::plural;
 #[command(
     after_help = "The TOML goes to standard output, or to --to FILE. Configs that were changed or left out are listed on standard error, and in
 comments at the end of the TOML. Passwords in supported configs are part of the TOML, and --to FILE then creates a file that
-only its owner can read. If klamm cannot apply a restriction, the command fails, and the TOML does not start until you
-have edited it.
+only its owner can read. If klamm cannot apply a security restriction, the command fails, and a node refuses to start with the TOML until you have edited it.
 
 Examples:
   klamm config import server.properties > klamm.toml
@@ -58,9 +57,12 @@ impl Import {
         let outcome = match lost.is_empty() {
             true => Ok(()),
             false => Err(CliError::failed_with_tip(
-                format!("klamm would be more open without {}", lost.join(", ")),
                 format!(
-                    "the result does not start until you have worked through its table [{NOT_IMPORTED}]"
+                    "klamm would be less secure than Kafka without {}",
+                    lost.join(", ")
+                ),
+                format!(
+                    "a node does not start with the result until you have resolved the entries of its table [{NOT_IMPORTED}]"
                 ),
             )),
         };
@@ -79,7 +81,7 @@ impl Import {
             note(format!("{key} = {value}: {what}"));
         }
         let counted = match imported.notes.len() {
-            0 => "All keys were converted unchanged.".to_owned(),
+            0 => "All configs were converted unchanged.".to_owned(),
             n => format!(
                 "Changed or left out, see above: {}.",
                 plural(n as i64, "value")

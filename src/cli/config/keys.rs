@@ -106,7 +106,7 @@ impl Keys {
 }
 
 fn unknown(name: &str) -> CliError {
-    let message = format!("klamm has no key with {name:?} in its name");
+    let message = format!("klamm has no config with {name:?} in its name");
     let nearest = [&BROKER, &TOPIC, &GROUP]
         .into_iter()
         .find_map(|scope| scope.nearest(name));
@@ -115,6 +115,6 @@ fn unknown(name: &str) -> CliError {
         (None, Some(nearest)) => {
             CliError::failed_with_tip(message, format!("did you mean {nearest}?"))
         }
-        (None, None) => CliError::failed_with_tip(message, "'klamm config keys' shows all keys"),
+        (None, None) => CliError::failed_with_tip(message, "'klamm config keys' shows all configs"),
     }
 }

@@ -55,7 +55,7 @@ pub fn run(args: ConfigArgs) -> Result {
 /// The resource to show or change.
 #[derive(Args)]
 #[group(required = true, multiple = false)]
-#[command(next_help_heading = "Whose configuration")]
+#[command(next_help_heading = "Resource")]
 struct Entity {
     /// Topic
     #[arg(long, short, value_name = "NAME")]

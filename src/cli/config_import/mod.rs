@@ -179,12 +179,12 @@ fn without_use(name: &str, value: &str, given: &Given) -> Option<&'static str> {
         }
         // klamm's default.
         "inter.broker.listener.name" if value.eq_ignore_ascii_case("PLAINTEXT") => {
-            "nodes use the listener PLAINTEXT or the first one; set the key again if they need another"
+            "nodes use the listener PLAINTEXT or the first one; set the config again if they need another"
         }
         // Most Kafka clusters separate the roles, but a new klamm cluster could not start with one of
         // them. This needs a note, not an error.
         "process.roles" if value.split(',').count() < 2 => {
-            "a node has both roles by default; set the key again for a large cluster"
+            "a node has both roles by default; set the config again for a large cluster"
         }
         _ if listeners::is_for_controllers(name, given) => listeners::SHARED,
         _ => return None,
@@ -219,7 +219,9 @@ fn absence(name: &str) -> String {
         (Some(why), _) => why.to_owned(),
         // Other Kafka versions and plugins have keys that are not in klamm's list of unsupported
         // keys.
-        (None, Some(nearest)) => format!("klamm has no counterpart; the nearest key is {nearest}"),
+        (None, Some(nearest)) => {
+            format!("klamm has no counterpart; the most similar config is {nearest}")
+        }
         (None, None) => "klamm has no counterpart".to_owned(),
     }
 }
@@ -341,7 +343,7 @@ fn with_notes(mut toml: String, notes: &[Note]) -> String {
     if !lost.is_empty() {
         let _ = write!(
             toml,
-            "\n# klamm does not start while this table has entries: it would be more open than Kafka was.\n\
+            "\n# klamm does not start while this table has entries: it would be less secure than Kafka was.\n\
              # Set each restriction in another way, or decide to do without it. Then delete its line.\n\
              [{NOT_IMPORTED}]\n{lost}"
         );

@@ -18,7 +18,7 @@ pub(super) fn change(name: &str, value: &str, given: &Given) -> Option<Change> {
         let stays = class.is_empty() || class == STANDARD || placeholder::is_in(value);
         return (!stays).then(|| Change::Replaced {
             value: STANDARD.into(),
-            why: "klamm loads no Java classes; StandardAuthorizer takes the place of this one, and 'klamm acl' adds its rules".into(),
+            why: "klamm loads no Java classes; StandardAuthorizer takes the place of this one, and 'klamm acl' adds its ACLs".into(),
         });
     }
     if name == "allow.everyone.if.no.acl.found" {
@@ -27,7 +27,7 @@ pub(super) fn change(name: &str, value: &str, given: &Given) -> Option<Change> {
             .is_some_and(|it| !it.trim().is_empty());
         return (has_rules && !value.trim().eq_ignore_ascii_case("false")).then(|| Change::Replaced {
             value: "false".into(),
-            why: "set to false: klamm has none of Kafka's rules yet, so everybody could do everything; set it again after you have added them".into(),
+            why: "set to false: klamm has none of Kafka's ACLs yet, so everybody could do everything; set it again after you have added them".into(),
         });
     }
     if is(name, "sasl.enabled.mechanisms") {
@@ -39,7 +39,7 @@ pub(super) fn change(name: &str, value: &str, given: &Given) -> Option<Change> {
     let of_scram = name.contains(".scram-sha-") && is(name, "sasl.jaas.config");
     of_scram.then(|| {
         Change::LeftOut(
-            "Kafka's brokers log in with it, and klamm's do not need it; 'klamm user create' adds users of SCRAM".into(),
+            "Kafka's brokers authenticate with it, and klamm's nodes do not need it; 'klamm user create' adds SCRAM users".into(),
         )
     })
 }

@@ -44,10 +44,10 @@ log.segment.bytes = \"1GiB\"
 #   advertised.listeners = CONTROLLER://localhost:9093: brokers and controllers share the listeners of a node
 #   controller.listener.names = CONTROLLER: every listener of a node serves clients, brokers and controllers alike
 #   controller.quorum.bootstrap.servers = localhost:9093: these are Kafka's controllers; list the listeners of the klamm nodes instead, if there will be several
-#   inter.broker.listener.name = PLAINTEXT: nodes use the listener PLAINTEXT or the first one; set the key again if they need another
+#   inter.broker.listener.name = PLAINTEXT: nodes use the listener PLAINTEXT or the first one; set the config again if they need another
 #   listeners = CONTROLLER://:9093: brokers and controllers share the listeners of a node
 #   log.dirs = /var/lib/kafka/a,/var/lib/kafka/b: klamm cannot take over data of Kafka; choose new directories with log.dirs
-#   log.retention.hour = 5: klamm has no counterpart; the nearest key is log.retention.hours
+#   log.retention.hour = 5: klamm has no counterpart; the most similar config is log.retention.hours
 #   num.network.threads = 3: klamm runs one thread per core, and all share the work
 #   retries = <left out>: klamm has no counterpart
 ";
@@ -78,7 +78,7 @@ fn unsupported_keys_become_notes() {
         ),
         (
             "process.roles=broker",
-            "process.roles: a node has both roles by default; set the key again for a large cluster",
+            "process.roles: a node has both roles by default; set the config again for a large cluster",
         ),
         (
             "log.dir=/k",
@@ -174,7 +174,7 @@ super.users = \"User:admin;User:CN=k1\"
     assert!(imported.has_secrets);
     assert!(!notes.contains("hunter"), "{notes}");
     assert!(
-        notes.contains("GSSAPI") && notes.contains("'klamm acl' adds its rules"),
+        notes.contains("GSSAPI") && notes.contains("'klamm acl' adds its ACLs"),
         "{notes}"
     );
 }

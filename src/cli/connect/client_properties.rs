@@ -103,11 +103,11 @@ impl Properties {
         }
         let has = |start: &str| unused.iter().any(|it| it.starts_with(start));
         let cause = if has("sasl.") && login.identity.is_none() {
-            " A login needs security.protocol=SASL_SSL or SASL_PLAINTEXT."
+            " Authentication needs security.protocol=SASL_SSL or SASL_PLAINTEXT."
         } else if has("ssl.") && login.tls.is_none() {
             " TLS needs security.protocol=SSL or SASL_SSL."
         } else {
-            " If the login works without them, remove them from the file."
+            " If authentication works without them, remove them from the file."
         };
         Some(format!("klamm does not use {}.{cause}", list(&unused)))
     }
@@ -153,7 +153,7 @@ impl Properties {
             .find(|(key, value)| is_used(key) && is_joined(value))
         {
             Some((key, _)) => Err(CliError::Usage(format!(
-                "the value of {key} contains another setting; put each key on its own line, without a backslash at the end"
+                "the value of {key} contains another config; put each config on its own line, without a backslash at the end"
             ))),
             None => Ok(()),
         }
@@ -416,7 +416,7 @@ retries=3
             ),
             (
                 "security.protocol=PLAINTEXT",
-                "A login needs security.protocol",
+                "Authentication needs security.protocol",
             ),
         ] {
             let warning = unused(&format!("{OAUTH}{line}")).expect(line);

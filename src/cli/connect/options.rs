@@ -14,10 +14,10 @@ use crate::files;
 use crate::tips;
 
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Login")]
+#[command(next_help_heading = "Authentication")]
 pub struct LoginOptions {
-    /// Log in as this user. The password comes from --password-file, the variable KLAMM_PASSWORD or
-    /// a question on the terminal
+    /// Authenticate as this user. The password comes from --password-file, the variable KLAMM_PASSWORD or a
+    /// prompt
     // The id differs from that of the argument USER of some commands, because clap passes the values
     // of global ids on to the other levels.
     #[arg(
@@ -36,22 +36,22 @@ pub struct LoginOptions {
     /// the broker accepts]
     #[arg(long, global = true, value_name = "NAME")]
     mechanism: Option<String>,
-    /// Use TLS, and trust the certificate authorities of the system
+    /// Use TLS, and trust the system's CA certificates
     #[arg(long, global = true)]
     tls: bool,
-    /// Use TLS, and trust the certificate authorities in this file only (PEM)
+    /// Use TLS, and trust only the CA certificates in this file (PEM)
     #[arg(long, global = true, value_name = "FILE", value_parser = files::path())]
     ca: Option<PathBuf>,
-    /// Use TLS, and show this certificate (PEM)
+    /// Use TLS, and present this client certificate (PEM)
     #[arg(long, global = true, value_name = "FILE", value_parser = files::path())]
     cert: Option<PathBuf>,
     /// Private key of --cert, if it is in another file (PEM)
     #[arg(long, global = true, value_name = "FILE", value_parser = files::path())]
     cert_key: Option<PathBuf>,
-    /// Client configuration of Kafka with the address, the login and TLS, such as client.properties
+    /// Kafka client configuration with the address, credentials and TLS settings, such as client.properties
     #[arg(long, global = true, value_name = "FILE", value_parser = files::path(), env = "KLAMM_COMMAND_CONFIG", hide_env_values = true)]
     command_config: Option<PathBuf>,
-    /// Profile with the address, the login and TLS: ~/.config/klamm/NAME.toml, or the path of a file
+    /// Profile with the address, credentials and TLS settings: ~/.config/klamm/NAME.toml, or the path of a file
     #[arg(
         long,
         global = true,

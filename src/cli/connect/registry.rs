@@ -21,8 +21,8 @@ const PASSWORD: &str = "KLAMM_REGISTRY_PASSWORD";
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Schema registry")]
 pub struct RegistryOptions {
-    /// Use this schema registry; several URLs are separated by commas. The login of the brokers is not
-    /// sent to other addresses than theirs [default: the bootstrap servers]
+    /// Use this schema registry; several URLs are separated by commas. The brokers' credentials are sent only to
+    /// the brokers [default: the bootstrap servers]
     // Parsed later, because the errors of clap quote the value, which may have a password.
     #[arg(
         long,
@@ -32,17 +32,17 @@ pub struct RegistryOptions {
         hide_env_values = true
     )]
     registry: Option<String>,
-    /// Log in to the registry as this user. The password comes from --registry-password-file, the
-    /// variable KLAMM_REGISTRY_PASSWORD or a question on the terminal
+    /// Authenticate to the registry as this user. The password comes from --registry-password-file, the variable
+    /// KLAMM_REGISTRY_PASSWORD or a prompt
     #[arg(long, global = true, value_name = "NAME")]
     registry_user: Option<String>,
     /// File with the password for the registry in its first line; without --registry-user, a bearer token
     #[arg(long, global = true, value_name = "FILE", value_parser = files::path())]
     registry_password_file: Option<PathBuf>,
-    /// Trust the certificate authorities in this file for the registry (PEM)
+    /// Trust the CA certificates in this file for the registry (PEM)
     #[arg(long, global = true, value_name = "FILE", value_parser = files::path())]
     registry_ca: Option<PathBuf>,
-    /// Use the login and the TLS settings of the brokers for --registry, too
+    /// Also use the brokers' credentials and TLS settings for --registry
     #[arg(long, global = true, conflicts_with_all = ["registry_user", "registry_password_file", "registry_ca"])]
     registry_same_login: bool,
 }
@@ -53,13 +53,13 @@ pub struct SourceRegistry {
     /// The registry to copy
     #[arg(long, value_name = "URL")]
     from: String,
-    /// Log in there as this user, or with this API key
+    /// Authenticate to that registry as this user, or with this API key
     #[arg(long, value_name = "NAME", requires = "from_password_file")]
     from_user: Option<String>,
     /// File with the password in its first line; without --from-user, a bearer token
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     from_password_file: Option<PathBuf>,
-    /// Trust the certificate authorities in this file there (PEM)
+    /// Trust the CA certificates in this file for that registry (PEM)
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     from_ca: Option<PathBuf>,
 }
@@ -70,13 +70,13 @@ pub struct TargetRegistry {
     /// Schema registry of the target cluster [default: the brokers of --to]
     #[arg(long, value_name = "URL", requires = "to")]
     to_registry: Option<String>,
-    /// Log in there as this user, or with this API key
+    /// Authenticate to that registry as this user, or with this API key
     #[arg(long, value_name = "NAME", requires = "to_registry_password_file")]
     to_registry_user: Option<String>,
     /// File with the password in its first line; without --to-registry-user, a bearer token
     #[arg(long, value_name = "FILE", requires = "to", value_parser = files::path())]
     to_registry_password_file: Option<PathBuf>,
-    /// Trust the certificate authorities in this file there (PEM)
+    /// Trust the CA certificates in this file for that registry (PEM)
     #[arg(long, value_name = "FILE", requires = "to", value_parser = files::path())]
     to_registry_ca: Option<PathBuf>,
 }

@@ -43,10 +43,10 @@ pub struct LoginArgs {
     /// Brokers of a new profile [default: 127.0.0.1:9092]
     #[arg(long, short, value_name = "HOST:PORT", value_delimiter = ',', value_parser = AddressParser)]
     bootstrap_server: Vec<Address>,
-    /// Use TLS, and trust the certificate authorities of the system
+    /// Use TLS, and trust the system's CA certificates
     #[arg(long)]
     tls: bool,
-    /// Use TLS, and trust the certificate authorities in this file only (PEM)
+    /// Use TLS, and trust only the CA certificates in this file (PEM)
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     ca: Option<PathBuf>,
 }
@@ -186,7 +186,9 @@ fn create(path: &Path, text: &str) -> Result {
 async fn sign_on(client: &SignOnClient) -> Result<Tokens> {
     let failed = |refusal| {
         let (Refusal::Rejected(why) | Refusal::Unavailable(why)) = refusal;
-        let of_plain = why.contains("uses TLS").then_some("use --ca FILE with the certificate authority of the cluster, or --tls if the system knows it");
+        let of_plain = why.contains("uses TLS").then_some(
+            "use --ca FILE with the CA certificate of the cluster, or --tls if the system knows it",
+        );
         match of_plain.or(tips::of_tls(&why)) {
             Some(tip) => CliError::failed_with_tip(format!("cannot log in: {why}"), tip),
             None => CliError::failed(format!("cannot log in: {why}")),

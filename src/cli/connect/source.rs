@@ -17,7 +17,7 @@ pub struct SourceOptions {
     /// Brokers of the source
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = AddressParser)]
     from: Vec<Address>,
-    /// Client configuration of Kafka with the login and TLS for the source. Its bootstrap.servers can
+    /// Kafka client configuration with the credentials and TLS settings for the source. Its bootstrap.servers can
     /// replace --from
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     client_config: Option<PathBuf>,
@@ -46,7 +46,7 @@ impl Source {
     pub fn check_address(&self) -> Result {
         if self.servers.is_empty() {
             return Err(CliError::Usage(
-                "name the source with --from HOST:PORT".into(),
+                "specify the source with --from HOST:PORT".into(),
             ));
         }
         Ok(())
@@ -78,6 +78,6 @@ impl Source {
 pub fn at_source(error: impl std::fmt::Display) -> CliError {
     CliError::failed_with_tip(
         format!("the source: {error}"),
-        "--from has the address of the source, and --client-config its login and TLS",
+        "--from has the address of the source, and --client-config its credentials and TLS settings",
     )
 }

@@ -63,7 +63,7 @@ pub(super) fn of_properties(given: &Settings) -> Result<TlsClient> {
     });
     if get("enable.ssl.certificate.verification") == Some("false") {
         return Err(CliError::Usage(
-            "klamm always checks certificates; instead of enable.ssl.certificate.verification=false, set ssl.ca.location to the certificate authority of the cluster".into(),
+            "klamm always checks certificates; instead of enable.ssl.certificate.verification=false, set ssl.ca.location to the CA certificate of the cluster".into(),
         ));
     }
     let mut keys: BTreeMap<&str, String> = BTreeMap::new();

@@ -48,14 +48,11 @@ use klamm_protocol::share::{ACCEPT, REJECT, RELEASE};
     after_help = "By default the command shows new records until Ctrl-C. It also reads partitions that are added, and new topics that match a pattern.
 In a pattern, * matches any text and ? matches one character; a regular expression begins with ^.
 
-In a group, a record is committed or acknowledged when it was printed, and the program behind a pipe has read it. The command waits for
-that before it exits. In a share group, --exit-at-end exits when the group has completed the existing records, or when it has had none
-to deliver for 3 seconds.
+In a group, the command commits or acknowledges a record after it has printed the record and the program behind a pipe has read it. The command waits for that before it exits. In a share group, --exit-at-end exits when the group has completed the existing records, or has delivered no record for 3 seconds.
 
 A filter decodes records that have a schema, also without --decode. --since begins to read at that time. --until reads to the current end and exits, because timestamps can be out of order.
 
-With --decode, a key or value that names no schema is shown as it is. So is one that cannot be decoded, but with a warning and the
-exit code 3.
+With --decode, a key or value without a schema id is shown unchanged. A key or value that cannot be decoded is also shown unchanged, with a warning, and the exit code is 3.
 
 Format: %t topic, %p partition, %o offset, %T timestamp (ms), %d date, %k key, %v value, %h headers, %K and %V lengths of key and value,
 %% percent sign; \\n, \\t, \\r, \\0, \\\\, \\xHH.
@@ -146,13 +143,13 @@ struct MembershipArgs {
     /// Keep the membership across restarts (static member)
     #[arg(long, value_name = "ID", requires = "group")]
     group_instance_id: Option<String>,
-    /// Work as a member of this share group, and accept each printed record
+    /// Read as a member of this share group, and accept each printed record
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "group_instance_id", "partition", "filter", "offset", "last", "isolation_level"])]
     share_group: Option<String>,
     /// Release each printed record, so that the share group delivers it again
     #[arg(long, requires = "share_group", conflicts_with_all = ["reject", "group"])]
     release: bool,
-    /// Reject each printed record, so that the share group gives it up
+    /// Reject each printed record, so that the share group does not deliver it again
     #[arg(long, requires = "share_group", conflicts_with = "group")]
     reject: bool,
 }

@@ -81,8 +81,7 @@ impl Worker {
             .collect();
         if self.from_beginning && !new.is_empty() && !self.begin_at(&new).await? {
             note(format!(
-                "warning: group {} has other members, so --from-beginning has no effect. In {}, it begins where \
-                 share.auto.offset.reset says. To choose that, stop its members and run 'klamm group reset-offsets'.",
+                "warning: group {} has other members, so --from-beginning has no effect. In {}, the group starts at the position that share.auto.offset.reset specifies. To choose another position, stop the members and run 'klamm group reset-offsets'.",
                 escaped(&self.group),
                 plural(new.len() as i64, "new partition")
             ));

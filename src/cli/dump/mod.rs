@@ -43,7 +43,7 @@ Examples:
   klamm dump --verify klamm-data/orders-0 --deep"
 )]
 pub struct DumpArgs {
-    /// Files or set-aside records to print, or directories to verify
+    /// Files or quarantined records to print, or directories to verify
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// Verify directories: check every checksum, and every index against its log
@@ -89,7 +89,10 @@ pub fn run(args: DumpArgs) -> Result {
             );
             return Err(CliError::failed_with_tip(
                 message,
-                format!("name its directory: klamm dump --verify {}", dir.display()),
+                format!(
+                    "specify its directory: klamm dump --verify {}",
+                    dir.display()
+                ),
             ));
         }
         return verify::verify(&args.paths, args.deep, args.format);
@@ -136,7 +139,7 @@ impl DumpArgs {
             let message = format!("{} is a directory", path.display());
             return Err(CliError::failed_with_tip(
                 message,
-                "name files in it, or check all of it with --verify",
+                "specify files in it, or check all of it with --verify",
             ));
         }
         let Some(kind) = kind::of(path) else {

@@ -42,7 +42,7 @@ pub struct Delete {
     /// Skip groups that do not exist
     #[arg(long)]
     if_exists: bool,
-    /// Do not ask, even if a pattern matches, or a share group has unfinished jobs
+    /// Do not ask for confirmation, even for a pattern, or for a share group with unfinished jobs
     #[arg(long, short)]
     yes: bool,
     /// Show what would be deleted; change nothing

@@ -48,7 +48,7 @@ impl DeleteOffsets {
         };
         let is_share = description.is_share();
         if is_share && self.topic.iter().any(|it| it.partitions.is_some()) {
-            let message = "a share group forgets only whole topics; leave out the partitions";
+            let message = "the offsets of a share group can be deleted only for whole topics; leave out the partitions";
             return Err(CliError::Usage(message.into()));
         }
         // Offsets of deleted topics can be deleted too, so the partitions come from the committed

@@ -36,7 +36,7 @@ pub struct Describe {
     /// Show all groups that read partitions
     #[arg(long, conflicts_with = "groups")]
     all_groups: bool,
-    /// Show the members instead of the partitions, with the latencies that they send
+    /// Show the members instead of the partitions, with the latencies that they report
     #[arg(long)]
     members: bool,
     /// Show only the summary of each group

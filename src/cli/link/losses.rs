@@ -99,7 +99,7 @@ pub fn describe(partitions: &[Loss], offsets_age_seconds: Option<f64>) -> Vec<St
     lines.extend(shortened(aborted.collect()));
     lines.push(match offsets_age_seconds {
         Some(age) => format!(
-            "Groups that follow the source repeat what they have read in the last {}.",
+            "Groups whose offsets the link copies will read the records of the last {} again.",
             span(age)
         ),
         None => "Groups continue at their last copied offsets, whose age is unknown.".into(),

@@ -16,12 +16,12 @@ use super::runtime;
 
 #[derive(Args)]
 #[command(
-    after_help = "A link copies topics from a source, which is Kafka or another klamm cluster. The copies are called mirrors. They have the same offsets, and are read-only until they are promoted. These commands ask the cluster that gets the copy.
+    after_help = "A link copies topics from a source, which is Kafka or another klamm cluster. The copies are called mirrors. They have the same offsets, and are read-only until they are promoted. These commands connect to the destination cluster.
 
 Examples:
   klamm link create old --from old.example:9092 --topics '.*'
   klamm link status old
-  klamm link status old --group billing    # can this group move now?
+  klamm link status old --group billing    # can this group migrate now?
   klamm link verify old
   klamm link promote old"
 )]
@@ -36,11 +36,11 @@ pub struct LinkArgs {
 
 #[derive(Subcommand)]
 enum LinkCommand {
-    /// Begin to copy from another cluster
+    /// Create a link, and start copying from another cluster
     Create(settings::Create),
     /// List the links
     List(status::List),
-    /// Show the lag and the problems of a link, or whether a group can move
+    /// Show the lag and the problems of a link, or whether a group can migrate
     Status(status::Status),
     /// Change, pause or resume a link
     Alter(settings::Alter),

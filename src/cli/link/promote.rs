@@ -35,7 +35,7 @@ const FORCED_NOTES: [&str; 5] = [
 
 #[derive(Args)]
 #[command(
-    after_help = "Move the consumers first. Then run this command, and restart the producers with the address of this cluster: they wait until the promotion is complete. It completes when the source has had no new record for --quiet-for and the mirrors have all records, so nothing is lost or repeated. Otherwise the topics stay mirrors.
+    after_help = "Migrate the consumers first. Then run this command, and restart the producers with the address of this cluster: they wait until the promotion is complete. It completes when the source has had no new record for --quiet-for and the mirrors have all records, so nothing is lost or repeated. Otherwise the topics stay mirrors.
 
 Promote the topics of one application together, including the internal topics of Kafka Streams and Connect.
 
@@ -50,7 +50,8 @@ pub struct Promote {
     /// Name of the link
     #[arg(value_name = "NAME")]
     name: String,
-    /// Only these topics, as regular expressions [default: all that the link selects, and it takes no new topics]
+    /// Only these topics, as regular expressions [default: all topics of the link, which then copies no new
+    /// topics]
     #[arg(long, value_name = "PATTERN", num_args = 1..)]
     topics: Vec<String>,
     /// How long the source must have had no new record
@@ -122,7 +123,7 @@ impl Promote {
         topics.sort();
         if !self.force && !self.dry_run && !topics.is_empty() {
             note(format!(
-                "Waiting until the source has had no new record for {}. Producers can move now.",
+                "Waiting until the source has had no new record for {}. Producers can migrate now.",
                 span(self.quiet_for.as_secs_f64())
             ));
             let after = self.complete(client, &topics).await?;
@@ -333,7 +334,7 @@ impl Promoted {
             } else {
                 self.topics.clone()
             };
-            lines.push("Records that still reach the source would be missing here. A source with ACLs rejects them with this rule, which you must remove to go back:".into());
+            lines.push("Records that still reach the source would be missing here. A source with ACLs rejects them with this ACL, which you must remove to roll back:".into());
             lines.push(format!(
                 "  kafka-acls.sh --bootstrap-server SOURCE --add --deny-principal 'User:*' --operation Write --topic {}",
                 topics.join(" --topic ")

@@ -25,7 +25,7 @@ struct Settings {
     /// Topics to leave out, as regular expressions
     #[arg(long, value_name = "PATTERN", num_args = 1..)]
     exclude_topics: Option<Vec<String>>,
-    /// Groups whose offsets follow, as regular expressions [default: all]
+    /// Groups whose offsets are copied, as regular expressions [default: all]
     #[arg(long, value_name = "PATTERN", num_args = 1..)]
     groups: Option<Vec<String>>,
     /// Groups to leave out, as regular expressions
@@ -34,7 +34,7 @@ struct Settings {
     /// Bytes per second that all nodes together fetch; 0 is no limit [default: 0]
     #[arg(long, value_name = "SIZE", value_parser = units::size)]
     rate: Option<u64>,
-    /// Send the records of producers to the source, so that they can move before the promotion
+    /// Forward produced records to the source, so that producers can migrate before the promotion
     #[arg(long)]
     forward_writes: bool,
     /// Check everything; change nothing
@@ -44,9 +44,9 @@ struct Settings {
 
 #[derive(Args)]
 #[command(
-    after_help = "A node first checks the addresses of all brokers of the source, the rights there, the names and the free space. The user at the source needs READ and DESCRIBE_CONFIGS on the topics, and DESCRIBE on the groups and on the cluster. The cluster stores its login and never shows it.
+    after_help = "A node first checks the addresses of all source brokers, the permissions at the source, the topic names and the free disk space. The user at the source needs READ and DESCRIBE_CONFIGS on the topics, and DESCRIBE on the groups and on the cluster. The cluster stores the credentials and never shows them.
 
-A pattern must match a whole name. A name that begins with __ needs a pattern that does, too. Later topics that match are copied, too.
+A pattern must match a whole name. A name that begins with __ matches only a pattern that begins with __. Matching topics that are created later are also copied.
 
 Examples:
   klamm link create old --from old.example:9092 --topics '.*'
@@ -63,14 +63,14 @@ pub struct Create {
     /// groups replace those here
     #[arg(long)]
     adopt: bool,
-    /// Copy the topics again that cannot be adopted. Their records are set aside for seven days
+    /// Copy topics again if they cannot be adopted. Their existing records are quarantined for seven days
     #[arg(long, requires = "adopt")]
     recopy: bool,
 }
 
 #[derive(Args)]
 #[command(
-    after_help = "Use it for a topic with a stopped partition. Stop the topic's consumers in this cluster first. Each node sets the present records aside for seven days, and `klamm cluster status` says where.
+    after_help = "Use this command for a topic with a stopped partition. Stop the topic's consumers in this cluster first. Each node quarantines the existing records for seven days, and `klamm cluster status` shows where.
 
 Examples:
   klamm link recopy old --topics orders --dry-run
@@ -90,7 +90,7 @@ pub struct Recopy {
 
 #[derive(Args)]
 #[command(
-    after_help = "Each option replaces its setting; an empty pattern matches nothing. A topic that no longer matches stays a mirror until you delete it, or promote it with --topics. A new address needs --client-config again.
+    after_help = "Each option replaces the previous value; an empty pattern matches nothing. A topic that no longer matches stays a mirror until you delete it, or promote it with --topics. A new address needs --client-config again.
 
 Examples:
   klamm link alter old --pause
@@ -103,7 +103,7 @@ pub struct Alter {
     /// Topics to copy, as regular expressions
     #[arg(long, value_name = "PATTERN", num_args = 1..)]
     topics: Option<Vec<String>>,
-    /// Reject the records of producers again
+    /// Stop forwarding, and reject produced records again
     #[arg(long, conflicts_with = "forward_writes")]
     no_forward_writes: bool,
     /// Stop copying; the mirrors stay readable
@@ -198,7 +198,7 @@ impl Alter {
         };
         if request == unchanged {
             return Err(CliError::Usage(
-                "name a change, such as --pause or --topics".into(),
+                "specify a change, such as --pause or --topics".into(),
             ));
         }
         change(client, format, &request, ["Changed", "Would change"]).await
@@ -305,7 +305,7 @@ impl Changed {
         let aside = if again.is_empty() {
             ""
         } else {
-            " `klamm cluster status` shows where the former records are set aside."
+            " `klamm cluster status` shows where the former records are quarantined."
         };
         text + &format!(
             ". `klamm link status {}` shows the progress.{aside}",

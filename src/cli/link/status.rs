@@ -26,9 +26,9 @@ pub struct List {}
 
 #[derive(Args)]
 #[command(
-    after_help = "The lag counts offsets, which include the markers of transactions. Its time says how much older the mirror is than the source.
+    after_help = "The lag counts offsets, including transaction markers. The time lag shows how far the mirror is behind the source.
 
-With --group, the exit code is 0 if the group can move: it has no members, and has the source's offsets here. The command waits up to five seconds for the last offsets.
+With --group, the exit code is 0 if the group can migrate: it has no members, and has the source's offsets here. The command waits up to five seconds for the last offsets.
 
 Examples:
   klamm link status old
@@ -45,7 +45,7 @@ pub struct Status {
     /// Show each partition
     #[arg(long)]
     partitions: bool,
-    /// Say whether this group can move to this cluster now
+    /// Check whether this group can migrate to this cluster now
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["topics", "partitions"])]
     group: Option<String>,
     /// Exit with 1 if the link is paused, cannot reach the source, or does not copy a topic, partition or group
@@ -137,7 +137,7 @@ async fn check_group(client: &Client, format: Format, link: &str, group: &str) -
         obstacles: obstacles.iter().map(NoteStatus::of).collect(),
     };
     let text = format!(
-        "Group {} can move. Start its consumers with the address of this cluster.\n",
+        "Group {} can migrate. Start its consumers with the address of this cluster.\n",
         escaped(group)
     );
     format.print(&answer, || if can_move { text } else { String::new() })?;
@@ -145,7 +145,7 @@ async fn check_group(client: &Client, format: Format, link: &str, group: &str) -
         return Ok(());
     }
     Err(with_notes(
-        format!("group {group} cannot move now"),
+        format!("group {group} cannot migrate now"),
         &obstacles,
         None,
     ))

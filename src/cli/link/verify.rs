@@ -35,7 +35,7 @@ const ARRIVAL: Duration = Duration::from_secs(8);
 
 #[derive(Args)]
 #[command(
-    after_help = "Reads all records of both clusters as an ordinary client, so it needs the login for the source again. It compares the records of all batches, up to the end that the source has when a topic's turn comes. For a compacted topic, it compares the last committed value of each key. The exit code is 0 if every matching topic of the source has an equal mirror, every group has offsets here, and none is known to be hidden from the login. Only the right DESCRIBE on the source's cluster proves that; without it, the command warns.
+    after_help = "The command reads all records of both clusters as an ordinary client, so it needs the credentials for the source again. It compares all records up to the end offsets that the source has when the comparison of a topic begins. For a compacted topic, it compares the last committed value of each key. The exit code is 0 if every matching topic of the source has an equal mirror, every group has offsets here, and no topic or group is known to be hidden from the user. The command needs DESCRIBE on the source cluster to be sure that none is hidden, and warns without that permission.
 
 Examples:
   klamm link verify old
@@ -158,7 +158,7 @@ impl Verify {
             .map(|it| &it.name)
             .filter(|it| link.mirror(it).is_none())
         {
-            let why = reason(&link, name).unwrap_or_else(|| format!("Topic {name} has no mirror. Check the rights of the link's login, and your own in this cluster."));
+            let why = reason(&link, name).unwrap_or_else(|| format!("Topic {name} has no mirror. Check the permissions of the link's user at the source, and your own in this cluster."));
             topics.entry(name).or_default().differences.push(why);
         }
         for (topic, group) in missing_offsets(own, &link, &inventory.groups).await? {

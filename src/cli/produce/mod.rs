@@ -42,13 +42,13 @@ use klamm_protocol::record::compression::{Codec, Compression};
 
 #[derive(Args)]
 #[command(after_help = "Examples:
-  klamm produce orders                                          # one record per line; Ctrl-D ends
+  klamm produce orders                              # one record per line; Ctrl-D ends
   echo 'hello' | klamm produce orders
-  klamm produce orders -K : < keys-and-values.txt               # key:value
+  klamm produce orders -K : < keys-and-values.txt   # key:value
   klamm produce orders access.log --compression zstd --rate 1000
-  echo 'hello' | klamm produce reminders --deliver-in 30m       # for share groups
+  echo 'hello' | klamm produce reminders --deliver-in 30m   # for share groups
   klamm produce images photo.jpg --input whole --key photo -H type=image/jpeg
-  klamm produce orders orders.jsonl --encode                    # JSON, with the schema of orders-value
+  klamm produce orders orders.jsonl --encode        # with the schema of orders-value
   klamm produce orders -K : --encode=key,value --value-schema order.avsc
   klamm consume orders --from-beginning -e --output json | klamm produce copy --input json")]
 pub struct ProduceArgs {
@@ -76,8 +76,8 @@ pub struct ProduceArgs {
     /// Text that means null, as a line or as its key
     #[arg(long, value_name = "TEXT")]
     null_marker: Option<String>,
-    /// Partition of all records [default: where the existing records have the key; without a key,
-    /// a new one for each batch]
+    /// Partition of all records [default: chosen by the hash of the key; without a key, another partition for
+    /// each batch]
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
     #[command(flatten)]
@@ -88,16 +88,16 @@ pub struct ProduceArgs {
     /// Timestamp of all records (default time zone: UTC) [default: now]
     #[arg(long, value_name = "TIME", value_parser = when::moment)]
     timestamp: Option<TimestampMs>,
-    /// Share groups get each record after this delay, such as 30m. The topic needs delivery.delay.max.ms
+    /// Deliver each record to share groups after this delay, such as 30m. The topic needs delivery.delay.max.ms
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     deliver_in: Option<Duration>,
-    /// Share groups get the records at this time (default time zone: UTC)
+    /// Deliver the records to share groups at this time (default time zone: UTC)
     #[arg(long, value_name = "TIME", conflicts_with = "deliver_in", value_parser = when::moment)]
     deliver_at: Option<TimestampMs>,
     /// Compression of the batches
     #[arg(long, short = 'z', value_enum, value_name = "CODEC", default_value_t = CodecName::None)]
     compression: CodecName,
-    /// Acknowledgement to wait for
+    /// Acknowledgment to wait for
     #[arg(long, value_enum, default_value_t = AcksName::All)]
     acks: AcksName,
     /// Maximum number of records per second
@@ -210,7 +210,8 @@ impl ProduceArgs {
         let is_json = self.input == FormName::Json;
         let schemas = self.schemas.open(&self.connect, &self.topic, is_json);
         let (encoder, lookup) = runtime::unless_interrupted(schemas).await?;
-        if !is_json && io::stderr().is_terminal() {
+        let is_watched = io::stderr().is_terminal();
+        if !is_json && is_watched {
             runtime::unless_interrupted(self.schemas.mention_encode(&self.connect, &self.topic))
                 .await?;
         }
@@ -222,6 +223,7 @@ impl ProduceArgs {
         let limit = self.limit(client.clone());
         let mut feeder = Feeder::new(producer, self.template(), encoder, lookup, self.rate, limit);
         feeder.warning_about_keys = recognized.warning;
+        let first_value_is_json = feeder.first_value_is_json.clone();
         let (files, bar) = (self.files.clone(), progress.clone());
         let feeding = thread::spawn(move || source::feed(feeder, &files, &bar));
 
@@ -249,6 +251,18 @@ impl ProduceArgs {
         } else {
             feeding.join().expect("the reader does not panic")
         };
+        // A script pays for the request only if it has sent JSON. Kafka would log the request as invalid.
+        if !is_json
+            && !is_watched
+            && !interrupted
+            && tally.failures.is_none()
+            && first_value_is_json.get() == Some(&true)
+            && client.any().await.is_ok_and(|it| it.versions().is_klamm())
+        {
+            self.schemas
+                .mention_encode(&self.connect, &self.topic)
+                .await?;
+        }
         self.finish(tally, fed, interrupted)
     }
 

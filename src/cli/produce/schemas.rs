@@ -26,8 +26,8 @@ pub struct Schemas {
     /// the following options implies this for its part [default: value]
     #[arg(long, value_enum, value_name = "PARTS", value_delimiter = ',', num_args = 0..=1, require_equals = true, default_missing_value = "value")]
     encode: Vec<PartName>,
-    /// With --input json, write decoded keys or values as JSON, and not with the schema that their line
-    /// names [default: key,value]
+    /// With --input json, write decoded keys or values as JSON, instead of encoding them with the schema that
+    /// their line specifies [default: key,value]
     #[arg(long, value_enum, value_name = "PARTS", value_delimiter = ',', num_args = 0..=1, require_equals = true, default_missing_values = ["key", "value"])]
     no_encode: Vec<PartName>,
     /// Subject of the values

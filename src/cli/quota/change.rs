@@ -12,9 +12,9 @@ use klamm_network::quota::CONNECTION_CREATION_RATE;
 
 #[derive(Args)]
 #[command(
-    after_help = "A client above its quota is not refused, but slowed down. Each broker counts for itself. Other limits of the same user, client id or address remain.
+    after_help = "A client above its quota is throttled, not rejected. Each broker enforces the quota separately. Other limits of the same user, client id or address remain.
 
-The most specific quota applies: of the user with the client id, of the user, of '*' as the user, of the client id, and of '*' as the client id. Clients with the same quota of a user or client id share it.
+The most specific quota applies, in this order: the user with the client id, the user, the user '*', the client id, the client id '*'. All clients that match the same quota of a user or client id share that quota.
 
 Examples:
   klamm quota set alice --produce 10MB --fetch 20MB

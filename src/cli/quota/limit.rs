@@ -48,7 +48,7 @@ pub struct Limits {
     /// Bytes per second that clients read from topics
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     fetch: Option<f64>,
-    /// Time in which the broker handles requests, in percent of one processor core
+    /// Time in which the broker handles requests, in percent of one CPU core
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     request_time: Option<f64>,
     /// Partitions per second that clients create and delete

@@ -31,11 +31,11 @@ pub struct QuotaArgs {
 
 #[derive(Subcommand)]
 enum QuotaCommand {
-    /// Set limits of a user, a client id or an address
+    /// Set quotas of a user, a client id or an IP address
     Set(change::Set),
-    /// Remove limits
+    /// Remove quotas
     Remove(change::Remove),
-    /// List the limits
+    /// List quotas
     List(list::List),
 }
 

@@ -22,7 +22,7 @@ Examples:
   klamm schema check orders-value order.proto --version 1 --output json"
 )]
 pub struct Check {
-    /// Subject whose versions and compatibility level decide
+    /// Subject to check the schema against
     #[arg(value_name = "SUBJECT", value_parser = lookup::subject)]
     subject: String,
     /// File with the schema; - is the standard input

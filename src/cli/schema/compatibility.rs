@@ -25,7 +25,7 @@ pub struct Compatibility {
     /// read new records; full means both
     #[arg(long, value_enum, ignore_case = true, value_name = "LEVEL")]
     set: Option<Level>,
-    /// Remove the level, and all other settings that the registry has for the subject
+    /// Remove the level, and all other configs that the registry has for the subject
     #[arg(long, conflicts_with = "set", requires = "subject")]
     reset: bool,
 }

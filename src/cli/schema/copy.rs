@@ -11,9 +11,9 @@ use klamm_client::words::plural;
 
 #[derive(Args)]
 #[command(
-    after_help = "For a registry whose topic no link can copy, such as Confluent Cloud's. It copies all versions that the login can see, including soft-deleted ones, and the compatibility levels. Another run copies what is new.
+    after_help = "Use this command for a registry whose topic a link cannot copy, such as Confluent Cloud's. It copies all versions that the user can read, including soft-deleted ones, and the compatibility levels. Another run copies what is new.
 
-This registry then has the mode IMPORT: it serves the schemas, and refuses new ones, because the source may give their ids to others. When nothing registers at the source any more, run the command with --finish.
+This registry then has the mode IMPORT: it serves the schemas, and refuses new ones, because the source may assign the same ids to other schemas. When no client registers schemas at the source any more, run the command with --finish.
 
 Examples:
   klamm schema copy --from https://registry.example --from-user KEY --from-password-file secret.txt
@@ -36,7 +36,7 @@ impl Copy {
         let at_source = |error: RegistryError| {
             CliError::failed_with_tip(
                 format!("the source: {error}"),
-                "--from has its URL, and --from-user and --from-password-file its login",
+                "--from has its URL, and --from-user and --from-password-file its credentials",
             )
         };
         let mut contents = source.contents().await.map_err(at_source)?;

@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(
-    after_help = "Each side is a number, latest, or a file; - is the standard input. Without a side, the command compares the last two versions. With one, it compares an older version with the latest one, or the latest one with a file. A file is compared as 'klamm schema register' would store it, with the files that it imports. Its layout makes no difference.
+    after_help = "Each schema is a version number, latest, or a file; - is the standard input. By default the command compares the last two versions. With one version, it compares that version with the latest one. With one file, it compares the latest version with the file. A file is compared as 'klamm schema register' would store it, with the files that it imports. Formatting is ignored.
 
 Examples:
   klamm schema diff orders-value
@@ -33,7 +33,7 @@ pub struct Diff {
     /// Subject whose versions are compared
     #[arg(value_name = "SUBJECT", value_parser = lookup::subject)]
     subject: String,
-    /// The old side, and the new one
+    /// Old and new schema
     #[arg(value_name = "VERSION|FILE", num_args = 0..=2)]
     sides: Vec<String>,
     /// Exit with 1 if there is a difference
@@ -105,7 +105,7 @@ impl Diff {
             Ok([.., old, new]) => Ok((old.to_string(), new.to_string())),
             Ok(_) => Err(CliError::failed_with_tip(
                 format!("subject {subject} has only one version"),
-                "name a file to compare it with",
+                "specify a file to compare it with",
             )),
             Err(error) => {
                 Err(lookup::explained(registry, subject, Version::Latest, error.clone()).await)
@@ -134,7 +134,7 @@ impl Diff {
         match found {
             Some(found) if found.id == stored.id => new.text.clone_from(&old.text),
             None if version == Version::Latest && old.text == new.text => {
-                new.text += "// A registration would not find this version, because of the settings of the subject.\n";
+                new.text += "// A registration would not find this version, because of the configs of the subject.\n";
             }
             _ => {}
         }

@@ -176,7 +176,7 @@ async fn read(
     let format = format_of(path, &text).map_err(|why| {
         CliError::failed_with_tip(
             format!("{name}: {why}"),
-            "the extensions .avsc and .proto, the keyword $schema, and --format of 'klamm schema' name the format",
+            "the extensions .avsc and .proto, the keyword $schema, and --format of 'klamm schema' specify the format",
         )
     })?;
     let definition = Definition {
@@ -307,7 +307,7 @@ impl Linker<'_> {
         let refused = |why| Err(CliError::failed(format!("{parent} imports {path}, {why}")));
         match self.imports.get(path) {
             Some(Some(reference)) => return Ok(reference.clone()),
-            Some(None) => return refused("so the imports form a circle"),
+            Some(None) => return refused("so the imports form a cycle"),
             None if depth >= limits::DEPTH => return refused("which is nested too deeply"),
             None => {}
         }

@@ -23,7 +23,7 @@ use super::runtime;
 
 #[derive(Args)]
 #[command(
-    after_help = "Every node of klamm is a schema registry. --registry names another one, such as Confluent's. Serializers look for the schemas of topic orders in the subjects orders-key and orders-value.
+    after_help = "Every klamm node is a schema registry. --registry specifies another one, such as Confluent's. Serializers look for the schemas of topic orders in the subjects orders-key and orders-value.
 
 Examples:
   klamm schema register orders-value order.avsc

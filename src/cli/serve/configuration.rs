@@ -136,13 +136,13 @@ pub(super) fn read(args: &ServeArgs) -> Result<Configuration, String> {
         && let Some(open) = open_listener(&config)
     {
         return Err(format!(
-            "error: --secure protects every listener, but {open} has no TLS and login\n \
-             = help: use SASL_SSL in `listeners`, or name only the address with --listen HOST:PORT"
+            "error: --secure protects every listener, but {open} has no TLS and authentication\n \
+             = help: use SASL_SSL in `listeners`, or specify only the address with --listen HOST:PORT"
         ));
     }
     if args.secure && !config.authorizer.is_enabled() {
         return Err("error: --secure turns access control on, but authorizer.class.name is set to nothing\n \
-             = help: remove the key, or the variable KLAMM_AUTHORIZER_CLASS_NAME".into());
+             = help: remove the config, or the variable KLAMM_AUTHORIZER_CLASS_NAME".into());
     }
     if let Some(join) = &args.join
         && config.network.listeners().iter().any(|one| join.is_at(one))

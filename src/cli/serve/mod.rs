@@ -83,15 +83,15 @@ pub struct ServeArgs {
     #[arg(long, value_name = "DIR")]
     data: Option<String>,
     /// Create this topic if it is missing, before the node is ready; can be repeated. An existing topic is not
-    /// changed. After the replicas, a cleanup policy can follow, as in users:3:1:compact
+    /// changed. A cleanup policy can follow the replication factor, as in users:3:1:compact
     #[arg(
         long,
         value_name = "NAME[:PARTITIONS[:REPLICAS]]",
         conflicts_with = "from_bucket"
     )]
     topic: Vec<FirstTopic>,
-    /// Apply this file or directory like 'klamm apply', before the node is ready; can be repeated. It never
-    /// deletes records or moves keys
+    /// Apply this file or directory like 'klamm apply', before the node is ready; can be repeated. Changes that
+    /// would delete records or move keys to other partitions are not applied
     #[arg(long, value_name = "PATH", value_parser = files::path(), env = "KLAMM_APPLY", conflicts_with = "from_bucket")]
     apply: Vec<PathBuf>,
     /// Join the cluster of another node. A data directory with data must belong to that cluster. Sets
@@ -103,16 +103,16 @@ pub struct ServeArgs {
     /// Sets `cluster.secret`; a second line sets `cluster.previous.secret`
     #[arg(long, value_name = "FILE", value_parser = files::path(), env = "KLAMM_SECRET_FILE")]
     secret_file: Option<PathBuf>,
-    /// Create a secured cluster, or join one: all connections use TLS, clients must log in, and access
-    /// control lists apply. The first start creates certificates, the user admin with a random
-    /// password, and files for clients in DATA/security. Later starts need no option
+    /// Create a secured cluster, or join one: all connections use TLS, clients must authenticate, and ACLs apply.
+    /// The first start creates certificates, the user admin with a random password, and files for clients in
+    /// DATA/security. Later starts need no option
     #[arg(long, env = "KLAMM_SECURE", value_parser = BoolishValueParser::new())]
     secure: bool,
-    /// Run a broker for one test: it prints only its address, when it is ready. Groups start without
-    /// a delay, and all data is deleted when it ends. A data directory, if you name one, must not exist
+    /// Run a temporary node for a test. The node prints only its address, when it is ready, and deletes all data
+    /// when it stops. Groups start without a delay. If you specify a data directory, it must not exist yet
     #[arg(long)]
     temporary: bool,
-    /// With --temporary: serve a copy of the cluster whose backup is at this URL. It only reads the
+    /// With --temporary: serve a copy of the cluster whose backup is at this URL. The copy never writes to the
     /// bucket, and takes only `rsm.config.*` from the configuration file and the environment
     #[arg(
         long,
@@ -133,8 +133,8 @@ pub struct ServeArgs {
     /// Set a config; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
-    /// Apply the KAFKA_* variables of Kafka's container images, or ignore them [default: apply them
-    /// to a new node without a configuration file, and at its later starts]
+    /// Apply the KAFKA_* variables of Kafka's container images, or ignore them [default: apply them to a node
+    /// that was created with them, or that is new and has no configuration file]
     #[arg(long, value_name = "BOOL", env = SWITCH, value_parser = BoolishValueParser::new())]
     kafka_variables: Option<bool>,
     /// Check the configuration, print every value with its source, and exit

@@ -107,7 +107,7 @@ pub(super) fn check_data(config: &BrokerConfig, is_temporary: bool) -> Result<()
 fn exists_already(dir: &Path) -> String {
     format!(
         "the data directory {} exists already, and --temporary would delete it\n \
-         = help: name a new directory with --data DIR, or none in --data and `log.dirs`",
+         = help: specify a new directory with --data DIR, or none in --data and `log.dirs`",
         dir.display()
     )
 }
@@ -201,7 +201,7 @@ fn not_created(dir: &Path, error: &io::Error) -> String {
         return exists_already(dir);
     }
     format!(
-        "cannot create {}: {error}\n = help: name a new directory inside an existing one with --data DIR",
+        "cannot create {}: {error}\n = help: specify a new directory inside an existing one with --data DIR",
         dir.display()
     )
 }

@@ -37,7 +37,8 @@ pub struct ApplyArgs {
     /// Remove the ACLs and quotas that no file declares, and the undeclared configs of declared topics and groups
     #[arg(long)]
     prune: bool,
-    /// Do not ask before records are deleted, keys are moved, or --prune removes something
+    /// Do not ask for confirmation before records are deleted, keys move to other partitions, or --prune removes
+    /// something
     #[arg(long, short)]
     yes: bool,
     #[command(flatten)]

@@ -19,7 +19,7 @@ use klamm_client::words::plural;
 
 #[derive(Args)]
 #[command(
-    after_help = "The list begins with the jobs for which most others of their key wait. It ends with the scheduled jobs, the earliest first. Jobs that only wait for their turn are left out. A filter needs the right to read the topics.
+    after_help = "The list begins with the jobs that block the most other jobs of their key. It ends with the scheduled jobs, the earliest first. Jobs that only wait for their turn are left out. A filter needs READ on the topics.
 
 'klamm consume TOPIC --partition N --offset OFFSET --max-messages 1' shows a job.
 
@@ -35,7 +35,7 @@ pub struct Pending {
     /// Only these topics, each with or without partitions
     #[arg(long, short, value_name = "TOPIC[:PARTITIONS]")]
     topic: Vec<TopicPartitions>,
-    /// List at most this many scheduled jobs, and as many others
+    /// List at most this many scheduled jobs, and at most this many other jobs
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=i64::from(MOST_LISTED)))]
     limit: u16,
     #[command(flatten)]
@@ -46,7 +46,7 @@ pub struct Pending {
 
 #[derive(Args)]
 #[command(
-    after_help = "The group gives the job up, and the next one of its key follows. It gets a dead letter if the group has them. 'klamm share redrive --skipped-jobs' sends that back, unless the job was a scheduled one that had never run. The record stays in its topic, and other groups still get it.
+    after_help = "The group archives the job, and delivers the next job of its key. If the group has a dead-letter topic, it writes a dead letter. 'klamm share redrive --skipped-jobs' sends that dead letter back, unless the job was scheduled and had never run. The record stays in its topic, and other groups still get it.
 
 A worker that has the job now may still finish it.
 
@@ -137,7 +137,7 @@ impl Pending {
         if jobs.any(|it| it.state != "archiving") {
             let group = argument(&self.group, "GROUP");
             note(format!(
-                "`klamm share skip {group} TOPIC:PARTITION OFFSET` gives one up."
+                "`klamm share skip {group} TOPIC:PARTITION OFFSET` skips a job."
             ));
         }
         pending.gaps.iter().for_each(note);
@@ -179,7 +179,7 @@ impl Skip {
         let [partition] = &partitions[..] else {
             let topic = &self.partition.topic;
             return Err(CliError::Usage(format!(
-                "name one partition, as in {topic}:0"
+                "specify one partition, as in {topic}:0"
             )));
         };
         require_share_group(client, &self.group).await?;

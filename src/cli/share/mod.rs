@@ -36,9 +36,9 @@ pub struct ShareArgs {
 enum ShareCommand {
     /// List the jobs that block others, have failed, or are scheduled
     Pending(Pending),
-    /// Give up one job, or cancel a scheduled one, while the workers run
+    /// Skip one job, or cancel a scheduled job, without stopping the workers
     Skip(Skip),
-    /// Send dead letters back to their topics. Counts them; --execute sends them
+    /// Send dead letters back to their topics; without --execute, only count them
     Redrive(Redrive),
 }
 

@@ -29,7 +29,7 @@ reads the topic gets it again. Jobs that an operator has skipped are left out; -
 
 The command commits its progress in the group klamm-redrive-GROUP, whose offsets do not expire. The next run sends only newer
 dead letters, and those that had to be skipped. After a run was killed or has failed, the next one sends no record twice
-if it starts within producer.id.expiration.ms (1 day). Of two runs at once, one stops.
+if it starts within producer.id.expiration.ms (1 day). If two runs overlap, one of them stops.
 
 With a filter, the other dead letters stay for a later run. --since and --until select by the time at which a job failed.
 
@@ -54,7 +54,7 @@ pub struct Redrive {
     #[arg(long)]
     execute: bool,
 
-    /// Give up the dead letters that this run cannot send, so that later runs do not try them again
+    /// Discard the dead letters that this run cannot send, so that later runs do not try them again
     #[arg(long, requires = "execute")]
     forget_skipped: bool,
 
@@ -90,7 +90,7 @@ impl Redrive {
         }
         if summary.kept > 0 && self.execute {
             note(format!(
-                "The next run tries {} again. --forget-skipped gives up those that fail.",
+                "The next run tries {} again. --forget-skipped discards those that fail.",
                 plural(summary.kept as i64, "skipped dead letter")
             ));
         }
@@ -142,7 +142,7 @@ impl Redrive {
                     "group {} keeps no dead letters, because its {TOPIC_KEY} is empty",
                     self.group
                 ),
-                "name the topic with its dead letters with --from",
+                "specify its dead-letter topic with --from",
             )
         })
     }

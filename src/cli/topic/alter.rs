@@ -33,7 +33,7 @@ pub struct Alter {
     /// Validate only; change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask if the change deletes records or moves keys
+    /// Do not ask for confirmation when the change deletes records or moves keys to other partitions
     #[arg(long, short)]
     yes: bool,
 }

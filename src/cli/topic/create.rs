@@ -27,10 +27,10 @@ pub struct Create {
     /// Topics to create
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Number of partitions [default: the broker's setting]
+    /// Number of partitions [default: the broker's config]
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// Number of replicas of each partition [default: the broker's setting]
+    /// Number of replicas of each partition [default: the broker's config]
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// Topic configuration; sizes and times can have units

@@ -20,7 +20,7 @@ use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(
-    after_help = "A deleted topic stays in the trash for a day, and 'klamm topic restore' brings it back. --permanent erases it from every disk, together with the deleted topics that had its name. If a place may still have the data, such as a stopped node or the bucket, the command names it and exits with 1.
+    after_help = "A deleted topic stays in the trash for a day, and 'klamm topic restore' brings it back. --permanent erases it from every disk, together with the deleted topics that had its name. If the data may still exist somewhere, such as on a stopped node or in the bucket, the command reports where and exits with 1.
 
 In a pattern, * matches any text and ? matches one character; a regular expression begins with ^. Patterns do not match internal topics. The command lists the matching topics and asks before it deletes them.
 
@@ -36,7 +36,7 @@ pub struct Delete {
     /// Topics to delete, with all their records; names, or patterns such as 'test-*'
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<NameOrPattern>,
-    /// Do not ask. A script needs this only for patterns
+    /// Do not ask for confirmation. A script needs this only for patterns
     #[arg(long, short)]
     yes: bool,
     /// Skip topics that do not exist

@@ -23,7 +23,7 @@ use klamm_client::topics::HIGH_WATERMARK;
 
 #[derive(Args)]
 #[command(
-    after_help = "The command deletes all records before the offset. They stay in the trash for a day, and 'klamm topic restore' brings them back. --permanent erases them from every disk, together with all records that were deleted earlier. If a place may still have them, such as a stopped node or the bucket, the command names it and exits with 1. If one of the partitions does not exist or is offline, nothing is deleted.
+    after_help = "The command deletes all records before the offset. They stay in the trash for a day, and 'klamm topic restore' brings them back. --permanent erases them from every disk, together with all records that were deleted earlier. If the records may still exist somewhere, such as on a stopped node or in the bucket, the command reports where and exits with 1. If one of the partitions does not exist or is offline, nothing is deleted.
 
 Examples:
   klamm topic delete-records orders:0 --offset 1000
@@ -48,7 +48,7 @@ pub struct DeleteRecords {
     /// Also delete records of the topic that holds the schemas
     #[arg(long)]
     force: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
     /// Show what would be deleted; change nothing

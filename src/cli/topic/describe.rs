@@ -36,7 +36,7 @@ pub struct Describe {
     /// Topics to show, names or patterns such as 'orders-*' [default: all except internal ones]
     #[arg(value_name = "TOPIC")]
     topics: Vec<NameOrPattern>,
-    /// Show only partitions with too few replicas in sync; replicas that a move adds need not be
+    /// Show only under-replicated partitions; replicas that a reassignment is adding do not count
     #[arg(long)]
     under_replicated_partitions: bool,
     /// Show only partitions without a leader

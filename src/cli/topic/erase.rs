@@ -21,11 +21,9 @@ use klamm_client::words::plural;
     after_help = "The command searches all partitions for the key, writes a tombstone where it has a value, and removes
 its values from all replicas at once. The tombstone has the key, and stays for delete.retention.ms.
 
-Then each node checks its segments, its journal, its set-aside records, the trash and the dead letters.
-If a place may still have a value, such as a stopped node, a mirror or the bucket, the command names
-it, says what to run, and exits with 1. You can repeat the command at any time.
+Then each node checks its segments, its journal, its quarantined records, the trash and the dead letters. If a value may still exist somewhere, such as on a stopped node, in a mirror or in the bucket, the command reports where, says what to run, and exits with 1. You can repeat the command at any time.
 
-It needs READ, WRITE and DELETE for the topic.
+The command needs READ, WRITE and DELETE on the topic.
 
 Examples:
   klamm topic erase customers --key 4711
@@ -37,10 +35,10 @@ pub struct Erase {
     /// The key: text, JSON with any whitespace, or bytes as in 0x00ff
     #[arg(long, short, allow_hyphen_values = true)]
     key: String,
-    /// Match only the bytes that --key gives in hexadecimal, and not that text
+    /// Treat --key only as hexadecimal bytes, never as text
     #[arg(long)]
     hex: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
     /// Show what would be erased; change nothing

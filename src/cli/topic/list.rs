@@ -47,7 +47,7 @@ pub struct List {
     /// Include internal topics such as __consumer_offsets
     #[arg(long, short)]
     internal: bool,
-    /// Show only topics without a record from this period, and without a member of a group that reads them
+    /// Show only topics that have had no new record for this long, and that no active group member reads
     #[arg(long, value_name = "DURATION", value_parser = units::duration)]
     idle: Option<Duration>,
     /// Show the trash: the deleted topics and records that 'klamm topic restore' can bring back

@@ -55,9 +55,9 @@ enum TopicCommand {
     /// Like 'klamm topic alter --partitions', with the number of partitions to add
     #[command(hide = true)]
     AddPartitions(add_partitions::AddPartitions),
-    /// Change the number of replicas of topics
+    /// Change the replication factor of topics
     Replicate(replicate::Replicate),
-    /// Move partitions to other nodes, list such moves, or cancel them
+    /// Reassign partitions to other nodes, or list or cancel reassignments
     Reassign(reassign::Reassign),
     /// Show the first and last offsets of partitions, or the offset at a time
     Offsets(offsets::Offsets),

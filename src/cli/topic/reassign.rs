@@ -21,7 +21,7 @@ use klamm_protocol::balance::Action;
 #[command(
     after_help = "The first of the new replicas becomes the leader. The old replicas stay until the new ones are in sync, and the partition can be read and written meanwhile. Each node copies a few partitions at a time. If the command is interrupted, the cluster continues.
 
-Without --replicas or --cancel, the command lists the partitions that are being moved, and counts those that wait.
+Without --replicas or --cancel, the command lists the running reassignments, and counts the queued ones.
 
 Examples:
   klamm topic reassign orders:0 --replicas 2,3,4
@@ -41,13 +41,14 @@ pub struct Reassign {
         requires = "partitions"
     )]
     replicas: Vec<BrokerId>,
-    /// Bytes per second into, and out of, each node until all moves have ended [default: reassignment.throttled.rate]
+    /// Throttle each node to this many bytes per second, in each direction, until all reassignments have ended
+    /// [default: reassignment.throttled.rate]
     #[arg(long, value_name = "SIZE", value_parser = moves::rate, requires = "replicas")]
     rate: Option<i64>,
     /// Do not wait until the new replicas are in sync
     #[arg(long, requires = "replicas")]
     no_wait: bool,
-    /// Show the moves, their bytes and their time; change nothing
+    /// Show the reassignments, the bytes to copy and the estimated time; change nothing
     #[arg(long, requires = "replicas", conflicts_with = "no_wait")]
     dry_run: bool,
     /// Move the replicas even if their new nodes have too little free space
@@ -140,7 +141,7 @@ impl Reassign {
         let replicas = list(&self.replicas);
         format.print(&answer, || match self.no_wait {
             true => {
-                format!("Moving {count} to {replicas}. 'klamm topic reassign' lists the moves.\n")
+                format!("Moving {count} to {replicas}. 'klamm topic reassign' lists the reassignments.\n")
             }
             false => format!("Moved {count} to {replicas}.\n"),
         })
@@ -150,7 +151,7 @@ impl Reassign {
         for (at, id) in self.replicas.iter().enumerate() {
             if self.replicas[..at].contains(id) {
                 return Err(CliError::failed(format!(
-                    "--replicas names node {id} twice"
+                    "--replicas lists node {id} twice"
                 )));
             }
             let Some(node) = facts.node(*id) else {
@@ -198,7 +199,7 @@ async fn show(
         0 => String::new(),
         count => format!(
             "The queue has {} that will start later.\n",
-            plural(count as i64, "move")
+            plural(count as i64, "reassignment")
         ),
     };
     let rows = ongoing.iter().map(|(name, it)| Ongoing {
@@ -211,7 +212,7 @@ async fn show(
     let rows: Vec<Ongoing<'_>> = rows.collect();
     format.print(&rows, || {
         if rows.is_empty() {
-            return format!("No partition is being moved.\n{queued}");
+            return format!("No partition is being reassigned.\n{queued}");
         }
         let mut table = Table::new(&["TOPIC", ">PARTITION", "REPLICAS", "ADDING", "REMOVING"]);
         for row in &rows {

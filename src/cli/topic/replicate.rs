@@ -20,9 +20,9 @@ use klamm_protocol::balance::Action;
 #[command(
     after_help = "Topics can be read and written while their replicas are copied, a few per node at a time. The command changes nothing if the nodes have too little free space. The leaders of the changed partitions are spread over their nodes. If the command is interrupted, the cluster continues; --cancel restores the previous replicas.
 
-A topic whose replication factor nobody has chosen gets three replicas when the cluster has three nodes. After this command, the topic keeps its factor, even if the command changes no replicas or cancels their copying.
+A topic that was created without an explicit replication factor gets three replicas once the cluster has three nodes. This command makes the factor explicit, even if it changes no replicas or cancels their copying.
 
-Unless min.insync.replicas is configured, it follows the replicas: 2 with three or more, otherwise 1. With 2, a record that was acknowledged with acks=all survives the loss of any node.
+The default of min.insync.replicas is 2 for partitions with three or more replicas, and 1 otherwise. With 2, a record that was acknowledged with acks=all survives the loss of any node.
 
 Examples:
   klamm topic replicate orders -r 3
@@ -37,7 +37,8 @@ pub struct Replicate {
     /// New number of replicas of each partition
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(u8).range(1..), required_unless_present = "cancel")]
     replication_factor: Option<u8>,
-    /// Bytes per second into, and out of, each node until all moves have ended [default: reassignment.throttled.rate]
+    /// Throttle each node to this many bytes per second, in each direction, until all reassignments have ended
+    /// [default: reassignment.throttled.rate]
     #[arg(long, value_name = "SIZE", value_parser = moves::rate)]
     rate: Option<i64>,
     /// Accept that replicas share a rack because a node is down
@@ -49,7 +50,7 @@ pub struct Replicate {
     /// Do not wait until the new replicas are in sync
     #[arg(long)]
     no_wait: bool,
-    /// Show the new replicas, their bytes and their time; change nothing
+    /// Show the new replicas, the bytes to copy and the estimated time; change nothing
     #[arg(long)]
     dry_run: bool,
 }

@@ -26,15 +26,11 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Args)]
 #[command(
-    after_help = "A deleted topic comes out of the trash with all its records, its configs and its groups. For a topic
-that exists, the command brings back its deleted records, and resets a lowered retention.
-'klamm topic list --deleted' shows the trash.
+    after_help = "The command restores a deleted topic from the trash, with its records, its configs and the offsets of its groups. For an existing topic, it restores the deleted records, and resets a lowered retention. 'klamm topic list --deleted' shows the trash.
 
-With --at, and for what has left the trash, the nodes copy one restore point of the backup into a
-new topic. Its clients wait until that is complete. An interrupted command does not stop the nodes:
-repeat it to wait again, or delete the topic to give up.
+With --at, or if the data is no longer in the trash, the nodes copy one restore point of the backup into a new topic. Clients of that topic wait until the copy is complete. The copy continues if the command is interrupted. Repeat the command to wait again, or delete the topic to cancel the restore.
 
-It needs ALTER on the cluster, and CREATE for the topic. --replace also needs DELETE for it.
+The command needs ALTER on the cluster, and CREATE on the topic. --replace also needs DELETE on the topic.
 
 Examples:
   klamm topic restore orders
@@ -45,16 +41,18 @@ Examples:
 pub struct Restore {
     /// Name of the topic in the trash or the backup
     topic: String,
-    /// Restore the last restore point before this time, such as '2h ago', or the topic that was deleted at it
+    /// Restore the last restore point before this time, such as '2h ago', or the topic that was deleted at this
+    /// time
     #[arg(long, value_name = "TIME", value_parser = when::past)]
     at: Option<TimestampMs>,
-    /// Restore all uploads, up to --at, and not a restore point
+    /// Restore everything that was uploaded up to --at, instead of a restore point
     #[arg(long)]
     latest: bool,
     /// Name of the restored topic [default: its former name]
     #[arg(long = "as", value_name = "NAME")]
     name: Option<String>,
-    /// Move the topic that has the name now to the trash. A topic from the trash gets its records appended
+    /// Move the existing topic of this name to the trash. If the restored topic comes from the trash, the records
+    /// of the existing topic are appended to it
     #[arg(long)]
     replace: bool,
     /// Number of replicas of a copy [default: that of a new topic]
@@ -66,7 +64,7 @@ pub struct Restore {
     /// Set a config of the restored topic; sizes and times can have units
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = topic_setting)]
     config: Vec<Setting>,
-    /// Do not ask. A script needs this only if --replace removes records
+    /// Do not ask for confirmation. A script needs this only if --replace removes records
     #[arg(long, short)]
     yes: bool,
     /// Show what would be restored; change nothing

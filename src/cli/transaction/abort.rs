@@ -50,7 +50,7 @@ impl Abort {
             }
             _ => {
                 return Err(CliError::Usage(
-                    "name exactly one partition, for example orders:0".into(),
+                    "specify exactly one partition, for example orders:0".into(),
                 ));
             }
         };

@@ -11,7 +11,7 @@ use klamm_client::old_passwords::{Nodes, OldConnections};
 
 #[derive(Args)]
 #[command(
-    after_help = "Connections that have authenticated with the current password stay open. So do those with a delegation token. Deleting a user closes all of its connections, and deletes its tokens.
+    after_help = "Connections that have authenticated with the current password stay open. Connections that use a delegation token also stay open. Deleting a user closes all of its connections, and deletes its tokens.
 
 Examples:
   klamm user close-connections alice --dry-run

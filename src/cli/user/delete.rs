@@ -12,7 +12,7 @@ use klamm_client::credentials::{self, users};
 
 #[derive(Args)]
 #[command(
-    after_help = "klamm closes the connections of the user, and deletes the delegation tokens that it owns or has created. The rules of the user remain, and would apply to a new user of the same name.
+    after_help = "klamm closes the connections of the user, and deletes the delegation tokens that it owns or has created. The ACLs of the user remain, and would apply to a new user of the same name.
 
 Examples:
   klamm user delete alice

@@ -16,7 +16,7 @@ use klamm_client::old_passwords::{Nodes, OldConnections};
 
 #[derive(Args)]
 #[command(
-    after_help = "The user can log in with SCRAM-SHA-256 and SCRAM-SHA-512. The cluster stores no password, so the command prints it only once.
+    after_help = "The user can authenticate with SCRAM-SHA-256 and SCRAM-SHA-512. The cluster stores no password, so the command prints it only once.
 
 Examples:
   klamm user create alice
@@ -33,7 +33,7 @@ pub struct Create {
 
 #[derive(Args)]
 #[command(
-    after_help = "The next login needs the new password. Open connections stay open, so that applications can change their password without an interruption; the command counts them.
+    after_help = "New connections need the new password. Open connections stay open, so that applications can change their password without an interruption; the command counts them.
 
 Examples:
   klamm user set-password alice
@@ -116,7 +116,7 @@ impl SetPassword {
         output.print(format, done)?;
         if is_own {
             note(
-                "warning: this command has logged in with the old password. Put the new one into its profile or password file, or the next command cannot log in.",
+                "warning: this command has authenticated with the old password. Put the new one into its profile or password file, or the next command cannot authenticate.",
             );
         } else if !format.is_json() {
             note("Put it into the profiles and .properties files of this user.");

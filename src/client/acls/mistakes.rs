@@ -4,7 +4,7 @@ use super::names;
 use klamm_base::metadata::access::principals::GROUP;
 use klamm_base::metadata::access::{Acl, AclResource, AclResourceType};
 
-const ONLY_PREFIXES: &str = "rules know only whole names, '*' and prefixes such as 'orders-*'";
+const ONLY_PREFIXES: &str = "ACLs support only whole names, '*' and prefixes such as 'orders-*'";
 
 /// Why a rule probably has no effect; `None` if it looks right.
 pub fn mistake(acl: &Acl) -> Option<String> {
@@ -30,10 +30,10 @@ fn looks_like_pattern(name: &str) -> bool {
 pub fn of_group(name: &str) -> Option<String> {
     let why = match name {
         "" => "write its name after Group:",
-        _ if name.contains('*') => "a rule is for one group, or with '*' for everybody",
+        _ if name.contains('*') => "an ACL is for one group, or with '*' for everybody",
         // The names of LDAP have commas.
-        _ if name.contains(',') && !name.contains('=') => "a rule is for one group",
-        _ if name.trim() != name => "the name begins or ends with a blank",
+        _ if name.contains(',') && !name.contains('=') => "an ACL is for one group",
+        _ if name.trim() != name => "the name begins or ends with a space",
         _ => return None,
     };
     Some(format!("no group is likely to be called {name:?}: {why}"))
@@ -57,13 +57,13 @@ fn of_user(principal: &str) -> Option<String> {
         }
         // The name in a certificate can have a wildcard, and some identity providers use a bar.
         _ if !is_certificate && looks_like_pattern(&name.replace('|', "")) => {
-            "a rule is for one user, or with '*' for everybody"
+            "an ACL is for one user, or with '*' for everybody"
         }
-        _ if !is_certificate && name.contains(',') => "a rule is for one user",
+        _ if !is_certificate && name.contains(',') => "an ACL is for one user",
         _ if is_certificate && (name.contains(", ") || name.starts_with('/')) => {
-            "the name of a certificate has the form CN=alice,O=Example, without blanks after commas"
+            "the name of a certificate has the form CN=alice,O=Example, without spaces after commas"
         }
-        _ if name.trim() != name => "the name begins or ends with a blank",
+        _ if name.trim() != name => "the name begins or ends with a space",
         _ => return None,
     };
     Some(format!("no user is likely to be called {name:?}: {why}"))
@@ -77,7 +77,7 @@ fn of_resource(resource: &AclResource) -> Option<String> {
         AclResourceType::User => return of_user(name).filter(|_| name.starts_with("User:")),
         _ if looks_like_pattern(name) => ONLY_PREFIXES,
         _ if name.contains(',') => "give each name as an argument of its own",
-        _ if name.trim() != name => "the name begins or ends with a blank",
+        _ if name.trim() != name => "the name begins or ends with a space",
         AclResourceType::Topic if name != "*" && !name.chars().all(is_legal) => {
             "names of topics have only ASCII letters, digits, '.', '_' and '-'"
         }

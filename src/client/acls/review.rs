@@ -46,10 +46,10 @@ pub enum Objection {
     /// Only for a rule that denies, because the administrator would rely on it.
     #[error("{0}")]
     NoEffect(String),
-    #[error("no known user could change users and rules after this")]
+    #[error("no known user could change users and ACLs after this")]
     LockOut,
     #[error(
-        "no user with a password could change users and rules after this, which is needed while the identity provider is down"
+        "no user with a password could change users and ACLs after this, which is needed while the identity provider is down"
     )]
     LastPassword,
 }
@@ -96,7 +96,7 @@ pub async fn review(
                 let is_denied = |user: &&str| denials.iter().any(|acl| *acl.principal == **user);
                 let user = settings.config.authorizer.super_users().find(is_denied);
                 no_effect = user
-                    .map(|it| format!("no rule applies to {it}, who is in super.users"))
+                    .map(|it| format!("no ACL applies to {it}, who is in super.users"))
                     .or_else(|| denials.iter().find_map(unused));
                 match lacks_prefix(client, &settings, &denials).await {
                     Some(why) if settings.has_unlisted_users => warnings.push(why),
@@ -105,7 +105,7 @@ pub async fn review(
             }
             Err(_) if denials.is_empty() => {}
             Err(_) => {
-                warnings.push("cannot read super.users; no rule applies to a user in it".into())
+                warnings.push("cannot read super.users; no ACL applies to a user in it".into())
             }
         }
     }

@@ -64,7 +64,7 @@ pub fn acls(
 ) -> Result<Vec<Acl>, String> {
     if resources.is_empty() {
         return Err(
-            "name what the rule is about: a TOPIC, --group GROUP, --transactional-id ID, --subject SUBJECT or --cluster"
+            "specify the resource of the ACL: a TOPIC, --group GROUP, --transactional-id ID, --subject SUBJECT or --cluster"
                 .into(),
         );
     }
@@ -72,7 +72,7 @@ pub fn acls(
         |it: &AclResource| it.kind == AclResourceType::Subject && it.name.is_empty();
     if resources.iter().any(is_default_context) {
         return Err(
-            "a rule cannot name the default context alone; name a subject or a prefix, or '*' for the subjects of all contexts"
+            "an ACL cannot apply to the default context alone; specify a subject or a prefix, or '*' for the subjects of all contexts"
                 .into(),
         );
     }

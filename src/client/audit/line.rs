@@ -63,7 +63,7 @@ pub struct Filter {
     /// With its type.
     pub principal: Option<String>,
     pub topic: Option<String>,
-    /// Only denials and failed logins.
+    /// Only denied requests and failed authentications.
     pub is_denied: bool,
 }
 

@@ -125,7 +125,7 @@ impl Diagnosis {
             notes.push(format!("Left out {groups} without a member or a commit in the last hour. `klamm doctor --group GROUP` checks one."));
         }
         if self.is_cluster_hidden {
-            notes.push("This user may not describe the cluster, so its state, failed logins and the denied requests of other users are left out.".into());
+            notes.push("This user may not describe the cluster, so its state, failed authentications and the denied requests of other users are left out.".into());
         }
         let all = self.of_cluster.into_iter().chain(findings).enumerate();
         let mut findings = Vec::from_iter(all.map(|(noise, it)| Listed::new(it, noise, self.now)));

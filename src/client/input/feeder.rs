@@ -1,6 +1,7 @@
 //! Reads inputs and passes their records to a producer. It blocks, so it needs a thread of its own.
 
 use std::io::{self, BufRead, BufReader, Read};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -40,6 +41,8 @@ pub struct Feeder {
     limit: Limit,
     /// Given once, when the first key is hashed.
     pub warning_about_keys: Option<String>,
+    /// Whether the value of the first record looks like a JSON object. Another thread reads it.
+    pub first_value_is_json: Arc<OnceLock<bool>>,
 }
 
 impl Feeder {
@@ -61,6 +64,7 @@ impl Feeder {
             pace: Pace::new(rate),
             limit,
             warning_about_keys: None,
+            first_value_is_json: Arc::default(),
         }
     }
 
@@ -136,6 +140,10 @@ impl Feeder {
             if let Some(warning) = self.warning_about_keys.take_if(|_| is_hashed) {
                 warn(&format!("has keys, but {warning}"));
             }
+            self.first_value_is_json.get_or_init(|| {
+                let value = record.value.as_deref().unwrap_or_default();
+                value.trim_ascii_start().starts_with(b"{")
+            });
             self.pace.wait();
             if !self.producer.send_blocking(partition, record) {
                 return Ok(false);

@@ -95,7 +95,7 @@ impl Lookup {
         let unnamed = |sign: &str| {
             let (sign, advice) = (escaped(sign), advice());
             Err(format!(
-                "the {part} names no schema, but {sign} exists; {advice}"
+                "the {part} specifies no schema, but {sign} exists; {advice}"
             ))
         };
         let (record, header) = (&object.record, part.header());

@@ -297,8 +297,11 @@ fn explained(error: serde_json::Error) -> String {
             "this is not valid JSON ({message}); expected an object such as {{\"key\": \"k\", \"value\": \"v\"}}"
         ),
         _ if message.starts_with("unknown field") => {
+            // The parser's list of all field names would hide the advice.
+            let unknown = message.split(", expected ").next().unwrap_or_default();
             format!(
-                "{message}; to write each line as the value of a record, leave out --input json"
+                "{unknown}; --input json expects objects such as {{\"key\": \"k\", \"value\": \"v\"}}. \
+                 To write each line as the value of a record, leave out --input json"
             )
         }
         _ => message,
@@ -445,5 +448,13 @@ mod tests {
             let error = parse(line).unwrap_err();
             assert!(error.contains(word), "{line}: {error}");
         }
+    }
+
+    #[test]
+    fn plain_json_gets_advice_instead_of_all_field_names() {
+        let error = parse(r#"{"id": 1}"#).unwrap_err();
+        assert!(error.starts_with("unknown field `id`; "), "{error}");
+        assert!(error.ends_with("leave out --input json"), "{error}");
+        assert!(!error.contains("value_base64"), "{error}");
     }
 }

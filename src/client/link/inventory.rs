@@ -71,7 +71,7 @@ impl Inventory {
             }
         }
         inventory.hidden_groups.extend(inventory.groups.denied.iter().map(|name| {
-            hidden(format!("The login may not describe group {name} at the source. Give it the right DESCRIBE, or leave the group out with --exclude-groups.")).group(name)
+            hidden(format!("The user may not describe group {name} at the source. Grant it DESCRIBE, or leave the group out with --exclude-groups.")).group(name)
         }));
         Ok(inventory)
     }
@@ -99,7 +99,7 @@ impl Inventory {
         // Others were created or deleted a moment ago.
         for name in denied_topics(source, &unlisted).await? {
             let text = format!(
-                "The login may not describe topic {name} at the source. Give it the rights READ and DESCRIBE_CONFIGS, or leave the topic out with --exclude-topics."
+                "The user may not describe topic {name} at the source. Grant it READ and DESCRIBE_CONFIGS, or leave the topic out with --exclude-topics."
             );
             self.hidden_topics.push(hidden(text).topic(&name));
         }
@@ -150,7 +150,7 @@ impl Inventory {
         // A source without topics has no replicas to show.
         if self.hidden().next().is_none() && !self.metadata.topics.is_empty() {
             self.warnings.push(Note::warning(
-                "The source does not show its log directories, which needs the right DESCRIBE on its cluster. So its size is unknown, and rules for single topics or groups may hide them.",
+                "The source does not show its log directories, which needs DESCRIBE on its cluster. So its size is unknown, and ACLs may hide some topics or groups.",
             ));
         }
         Ok(())
@@ -210,7 +210,7 @@ async fn denied_topics(source: &Client, names: &[&str]) -> Result<Vec<String>, C
 
 fn uncovered(kind: &str, pattern: &str) -> Note {
     hidden(format!(
-        "The login may not describe all {kind} that match '{pattern}', so the source may have more. Give it the right DESCRIBE on them or on the cluster, or narrow --{kind}."
+        "The user may not describe all {kind} that match '{pattern}', so the source may have more. Grant it DESCRIBE on them or on the cluster, or narrow --{kind}."
     ))
 }
 

@@ -60,7 +60,7 @@ impl Client {
     ) -> Result<R::Response, ClientError> {
         let connection = self.any().await?;
         if !connection.versions().is_klamm() {
-            let why = "the broker is Kafka, or an older klamm; --bootstrap-server must name the cluster that gets the copy";
+            let why = "the broker is Kafka, or an older klamm; --bootstrap-server must specify the destination cluster";
             return Err(ClientError::refused_with(
                 SUBJECT,
                 ErrorCode::UnsupportedVersion,

@@ -50,7 +50,7 @@ impl Selection {
         let mut all = patterns.included.iter().chain(&patterns.excluded);
         if let Some(list) = all.find(|it| it.contains(',') && !it.contains('{')) {
             return Err(format!(
-                "{list:?} has a comma, and no name of a topic has. Separate patterns with spaces."
+                "{list:?} has a comma, but topic names cannot contain commas. Separate patterns with spaces."
             ));
         }
         Self::new(patterns, Alphabet::Ascii, true)
@@ -152,7 +152,7 @@ fn any_of(patterns: &[String], alphabet: Alphabet) -> Result<Option<Pattern>, St
     }
     for pattern in patterns {
         Pattern::measure(pattern, alphabet).map_err(|why| {
-            format!("{pattern:?} is no regular expression: {why}. All names match '.*', and those that begin with orders match 'orders.*'.")
+            format!("{pattern:?} is not a regular expression: {why}. All names match '.*', and those that begin with orders match 'orders.*'.")
         })?;
     }
     let alternatives: Vec<String> = patterns.iter().map(|it| format!("(?s:{it})")).collect();

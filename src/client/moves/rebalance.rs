@@ -188,7 +188,7 @@ fn too_few_nodes(entry: &Entry<'_>, raise: usize, nodes: &[Node]) -> MoveError {
             format!(
                 "{problem}: the other nodes are drained, cordoned, or have too little free space"
             ),
-            "'klamm cluster rebalance --dry-run' shows the nodes; moves leave a tenth of each disk free",
+            "'klamm cluster rebalance --dry-run' shows the nodes; reassignments leave a tenth of each disk free",
         ),
     }
 }

@@ -149,7 +149,7 @@ impl Client {
                         "{refusal}: a partition of the deleted topic {topic} is offline, so its records cannot be copied"
                     ),
                     format!(
-                        "start the stopped nodes again, or give the topic up with 'klamm topic delete {topic} --deleted --permanent'"
+                        "start the stopped nodes again, or erase the topic with 'klamm topic delete {topic} --deleted --permanent'"
                     ),
                 ));
             }

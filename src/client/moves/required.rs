@@ -13,7 +13,7 @@ use klamm_base::metadata::Replicas;
 use klamm_base::planner::{Goal, Node, Partition, plan};
 
 const ADD_NODE: &str = "'klamm cluster token' shows how to add a node";
-const FREE_SPACE: &str = "large moves leave a tenth of each disk free, and count earlier moves; 'klamm cluster log-dirs' shows the disks";
+const FREE_SPACE: &str = "large reassignments leave a tenth of each disk free, and count earlier reassignments; 'klamm cluster log-dirs' shows the disks";
 
 #[derive(Debug, Default)]
 pub struct Plan {
@@ -156,7 +156,7 @@ impl Facts {
             message += &format!(" (node {} is leaving)", list(leaving));
         }
         let tip = if staying >= shortage.factor {
-            "start the stopped nodes; if they are lost for good, name them in this command, too"
+            "start the stopped nodes; if they are lost for good, add them to this command"
                 .to_owned()
         } else {
             format!(
@@ -218,7 +218,7 @@ impl Facts {
                     size(bytes),
                     size(room as i64)
                 ),
-                format!("{FREE_SPACE}; --force starts the moves anyway"),
+                format!("{FREE_SPACE}; --force starts the reassignments anyway"),
             ));
         }
         Ok(())

@@ -44,7 +44,7 @@ impl Client {
         }
         if rate.is_some() {
             return Err(MoveError::refused(
-                "the cluster cannot limit the rate of these moves: the broker is Kafka, or an older klamm",
+                "the cluster cannot throttle these reassignments: the broker is Kafka, or an older klamm",
                 "leave out --rate",
             ));
         }
@@ -196,7 +196,7 @@ impl Client {
             format!(
                 "{} of {} did not take place, for example that of {}",
                 missed.len(),
-                plural(moves.len() as i64, "move"),
+                plural(moves.len() as i64, "reassignment"),
                 first.name()
             ),
             "they were cancelled or replaced, or their new node is full, cordoned, leaving or removed; running the command again makes a new plan",
@@ -205,7 +205,7 @@ impl Client {
 }
 
 pub fn progress(state: &BalanceResponse, copied_bytes: i64) -> String {
-    let left = plural(state.moves_left, "move");
+    let left = plural(state.moves_left, "reassignment");
     let mut text = format!(
         "{left} left, {} to copy",
         size((state.bytes_left - copied_bytes).max(0))

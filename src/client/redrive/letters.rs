@@ -259,7 +259,7 @@ impl DeadLetters {
                     for (Letter { offsets, job }, error) in refused {
                         let mut why = error.to_string();
                         if error.code() == Some(ErrorCode::TopicAuthorizationFailed) {
-                            why += &format!("; it needs the right WRITE on topic {}", job.to.topic);
+                            why += &format!("; the command needs WRITE on topic {}", job.to.topic);
                         }
                         if self.skip(offsets.end - 1, Skip::ForNow(why), warn) {
                             source.progress.give_up(offsets);
@@ -355,7 +355,7 @@ impl DeadLetters {
             Skip::ForGood(why) => (why.to_owned(), true),
             Skip::NotSelected => return false,
             Skip::Postponed => (
-                "the progress has no room for further gaps between the letters that were sent; a run without a filter sends them all".into(),
+                "the committed progress cannot store more gaps between the dead letters that were sent; a run without a filter sends them all".into(),
                 false,
             ),
         };

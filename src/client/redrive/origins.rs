@@ -114,14 +114,14 @@ impl Origins {
         Ok(match self.originals.record(&to, offset).await {
             Ok(Some(record)) if is_same_topic.is_none() && record.timestamp > letter.timestamp => {
                 Err(Skip::ForNow(format!(
-                    "it has no copy and no topic id, and offset {offset} of {to} is newer than the letter, so it may be another record"
+                    "it has no copy and no topic id, and offset {offset} of {to} is newer than the dead letter, so it may be another record"
                 )))
             }
             Ok(Some(record)) => Ok(Job { to, record }),
             Ok(None) => Err(Skip::ForGood("it has no copy, and the record was deleted")),
             Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
                 Err(Skip::ForNow(format!(
-                    "{error}; a letter without a copy needs the right READ on topic {}",
+                    "{error}; a dead letter without a copy of its record needs READ on topic {}",
                     to.topic
                 )))
             }

@@ -8,10 +8,10 @@ pub enum RegistryError {
     Tls { url: String, why: String },
     #[error("there is no schema registry at {url}: {why}")]
     NoRegistry { url: String, why: String },
-    #[error("the schema registry at {url} needs a login: {message}")]
+    #[error("the schema registry at {url} needs authentication: {message}")]
     Unauthorized { url: String, message: String },
     #[error(
-        "the schema registry at {url} needs a login, but the password was not sent: unlike SCRAM, HTTP without TLS would show it to the network"
+        "the schema registry at {url} needs authentication, but the password was not sent: unlike SCRAM, HTTP without TLS would show it to the network"
     )]
     PasswordWithheld { url: String },
     #[error("{message} (error {code} of the schema registry)")]

@@ -277,7 +277,7 @@ None => format!("{key} is reset to its default, so that no record is removed aga
         let damaged = Some(objects - self.missing_objects).filter(|count| *count > 0)?;
         self.missing_objects = objects;
         Some(format!(
-            "The restore has found {}, which `klamm cluster events` names. Consumers skip those records.",
+            "The restore has found {}, which `klamm cluster events` lists. Consumers skip those records.",
             plural(damaged, "damaged object")
         ))
     }

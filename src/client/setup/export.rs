@@ -190,7 +190,7 @@ impl Exported {
         let global = match registry.config(None).await {
             Err(error @ RegistryError::NoRegistry { .. }) => {
                 self.notes.push(format!(
-                    "The file has no schemas, because {error}. --registry names a registry."
+                    "The file has no schemas, because {error}. --registry specifies a registry."
                 ));
                 return Ok(());
             }

@@ -84,7 +84,7 @@ impl Setup {
                             reader.fail(entry.at, "the name is empty");
                         } else if name.trim() != name {
                             self.warnings.push(format!(
-                                "{}: the name `{name}` begins or ends with a blank",
+                                "{}: the name `{name}` begins or ends with a space",
                                 reader.place(entry.at)
                             ));
                         }
@@ -241,7 +241,7 @@ fn version(
         None => reader.checked(
             field,
             recognize(Path::new(&path), &text)
-                .map_err(|why| format!("{why}; `format` names the format")),
+                .map_err(|why| format!("{why}; `format` specifies the format")),
         )?,
     };
     let listed = fields

@@ -120,7 +120,7 @@ impl Reader {
                 .value
                 .get_ref()
                 .as_str()
-                .ok_or("expected a text in quotes"),
+                .ok_or("expected a string in quotes"),
         )
     }
 

@@ -252,7 +252,7 @@ impl<'a> Run<'a> {
             let ready = Vec::from_iter(open.extract_if(.., is_ready));
             if ready.is_empty() {
                 outcome.failures.push(format!(
-                    "{}: the references of subject {} lead to a circle",
+                    "{}: the references of subject {} form a cycle",
                     self.spec(first).place,
                     first.0
                 ));

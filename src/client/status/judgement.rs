@@ -229,7 +229,7 @@ fn node(facts: &Facts, id: BrokerId) -> NodeStatus {
     }
     if node.concerns.iter().any(|it| &*it.kind == NO_SUCCESSOR) {
         must_wait = true;
-        stops_with_it.push("no follower catches up with some partitions that it leads, so it cannot hand them over".into());
+        stops_with_it.push("no follower catches up with some partitions that it leads, so it cannot transfer their leadership".into());
     }
     let role = match &facts.quorum {
         None => "unknown",
@@ -533,14 +533,17 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
     }
     if facts.quorum.is_none() && !has_advice {
         return Some(format!(
-            "start the stopped nodes again; the logs of the running ones name them. {RECOVER}"
+            "start the stopped nodes again; the logs of the running ones list them. {RECOVER}"
         ));
     }
     if can_elect {
         return Some("wait some seconds for the elections. If the partitions stay offline, `klamm cluster elect --unclean` shows what each replica has, and elects the best one".into());
     }
     if has(Kind::Found(DIFFERENT_DEFAULTS.into())) {
-        return Some("if you are changing a setting, finish the restarts. Otherwise, follow the advice above".into());
+        return Some(
+            "if you are changing a config, finish the restarts. Otherwise, follow the advice above"
+                .into(),
+        );
     }
     if has_advice {
         return Some("follow the advice above".into());
@@ -575,7 +578,7 @@ fn wait_for_replicas(facts: &Facts) -> String {
         "config alter --broker-defaults --config reassignment.throttled.rate=RATE"
     };
     format!(
-        "{step}. Moves are throttled to {}/s for each node; `klamm {command}` changes that",
+        "{step}. Reassignments are throttled to {}/s for each node; `klamm {command}` changes that",
         size(rate.bytes_per_second)
     )
 }

@@ -32,7 +32,7 @@ const AT_ONCE: usize = 1_000;
 #[command(
     after_help = "A preferred election makes the first replica of a partition its leader, if it is in sync. It loses nothing.
 
-An unclean election is for partitions without a leader. It chooses the best log among the nodes that run, and gives up the records that only stopped nodes have. Start those nodes instead, if you can. The command shows what each replica has, and asks.
+An unclean election is for partitions without a leader. It chooses the best log among the running nodes. Records that only stopped nodes have are lost. Start those nodes instead, if you can. The command shows what each replica has, and asks for confirmation.
 
 Examples:
   klamm cluster elect
@@ -49,7 +49,7 @@ pub struct Elect {
     /// Elect the preferred leaders; this is the default
     #[arg(long, conflicts_with = "unclean")]
     preferred: bool,
-    /// Give partitions without a leader the best replica that runs; may lose records
+    /// Elect the best running replica for partitions without a leader; may lose records
     #[arg(long)]
     unclean: bool,
     /// Show the elections; hold none
@@ -193,7 +193,7 @@ impl Elect {
     fn shown(&self, elections: &[Election]) -> String {
         match (elections.is_empty(), self.unclean) {
             (true, true) => "All partitions have a leader.\n".into(),
-            (true, false) => "No partition has another leader than its preferred one.\n".into(),
+            (true, false) => "No partition needs a preferred leader election.\n".into(),
             (false, true) => logs_and_losses(elections),
             (false, false) => preferred_leaders(elections),
         }

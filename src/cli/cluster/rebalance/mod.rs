@@ -24,7 +24,7 @@ use klamm_protocol::balance::{Action, BalanceRequest, BalanceResponse};
 #[command(
     after_help = "The plan spreads the replicas of each partition over the racks and each topic over the nodes. It gives all nodes equal numbers of replicas and leaders, and similar numbers of bytes. Topics can be read and written meanwhile.
 
-The cluster makes the moves itself, a few per node at a time. If the command is interrupted, they continue, and running it again shows their progress. It makes no new plan while or after it shows the progress of earlier moves. --cancel ends them, also those for a new node.
+The cluster runs the reassignments, a few per node at a time. They continue if the command is interrupted. If earlier reassignments are still running, the command only shows their progress, and makes no new plan. --cancel cancels them, including those that fill a new node.
 
 Examples:
   klamm cluster rebalance --dry-run
@@ -33,19 +33,21 @@ Examples:
   klamm cluster rebalance --cancel"
 )]
 pub struct Rebalance {
-    /// Show the moves, their bytes and their time; change nothing
+    /// Show the reassignments, the bytes to copy and the estimated time; change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Give each partition at least this many replicas, or fail; from 3 on, the default of min.insync.replicas is 2
+    /// Increase the replication factor of each partition to at least N, or fail. With 3 or more replicas, the
+    /// default of min.insync.replicas is 2
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     raise: Option<u8>,
-    /// Bytes per second into, and out of, each node until the moves have ended [default: reassignment.throttled.rate, or 100MiB]
+    /// Throttle each node to this many bytes per second, in each direction, until all reassignments have ended
+    /// [default: reassignment.throttled.rate, or 100MiB]
     #[arg(long, value_name = "SIZE", value_parser = moves::rate)]
     rate: Option<i64>,
-    /// Do not wait for the moves
+    /// Do not wait for the reassignments
     #[arg(long, conflicts_with = "dry_run")]
     no_wait: bool,
-    /// End the rebalance; partitions that are being copied keep their previous replicas
+    /// Cancel the partition rebalance; partitions that are being copied keep their previous replicas
     #[arg(long, conflicts_with_all = ["dry_run", "raise", "rate", "no_wait"])]
     cancel: bool,
 }
@@ -143,7 +145,7 @@ impl Rebalance {
                 .await?;
             state.rate = self.rate.unwrap_or(state.rate);
         }
-        let text = format!("Moves are under way: {}.", progress(&state, 0));
+        let text = format!("Reassignments are in progress: {}.", progress(&state, 0));
         if self.dry_run || self.no_wait {
             let answer = self.answer(&state, Plan::default());
             format.print(&answer, || {
@@ -152,7 +154,7 @@ impl Rebalance {
             return match self.raise.is_some() && !self.dry_run {
                 false => Ok(()),
                 true => Err(CliError::failed_with_tip(
-                    "--raise has added no replicas, because earlier moves are under way",
+                    "--raise has added no replicas, because earlier reassignments are in progress",
                     "run the command again when they have ended, or end them with --cancel",
                 )),
             };
@@ -160,7 +162,7 @@ impl Rebalance {
         note(text);
         moves::follow(client, Started::Queued(state.metadata_offset), &[], &[]).await?;
         note(
-            "The moves have finished, or were cancelled. Running the command again makes a new plan.",
+            "The reassignments have finished, or were cancelled. Running the command again makes a new plan.",
         );
         state.moves_left = 0;
         self.conclude(client, self.answer(&state, Plan::default()), format)
@@ -230,10 +232,10 @@ async fn cancel(client: &Client, format: Format) -> Result {
     let state = client.balance(&BalanceRequest::of(Action::Cancel)).await?;
     let answer = serde_json::json!({ "cancelled_moves": state.cancelled });
     format.print(&answer, || match state.cancelled {
-        0 => "No rebalance is under way.\n".into(),
+        0 => "No partition rebalance is in progress.\n".into(),
         count => format!(
             "Cancelled {}. Partitions that have already moved stay where they are.\n",
-            plural(count, "move")
+            plural(count, "reassignment")
         ),
     })
 }

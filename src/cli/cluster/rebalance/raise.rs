@@ -40,6 +40,6 @@ pub async fn check_replicas(
             "{} did not get {least} replicas, for example {first}",
             plural(short.len() as i64, "partition")
         ),
-        "other moves were under way or cancelled, or replicas were not in sync; running the command again makes a new plan",
+        "other reassignments were in progress or cancelled, or replicas were not in sync; running the command again makes a new plan",
     ))
 }

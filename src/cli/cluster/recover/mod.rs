@@ -36,7 +36,7 @@ const LOOK_UP: Duration = Duration::from_secs(60);
 #[derive(Args)]
 #[command(
     group(ArgGroup::new("kind").required(true).args(["from_this_node", "new_cluster"])),
-    after_help = "Works on the data directories of stopped nodes. Shows what they have and what would be lost, and asks before it changes anything. If it is interrupted, repeat it.
+    after_help = "The command works on the data directories of stopped nodes. It shows what they have and what would be lost, and asks before it changes anything. If it is interrupted, repeat it.
 
 After the loss of most voters: stop all remaining nodes, compare them with --dry-run, and recover from the one with the newest metadata. Start it, then the others that remain, and then empty nodes with --join in place of the lost ones.
 
@@ -50,16 +50,16 @@ Examples:
   klamm cluster recover --new-cluster --data restored/1 --data restored/2 --data restored/3"
 )]
 pub struct Recover {
-    /// Continue the cluster after most of its voters are lost for good
+    /// Recover the cluster from this node after a majority of its voters is permanently lost
     #[arg(long)]
     from_this_node: bool,
-    /// Turn a backup of data directories into a cluster of its own
+    /// Create a separate cluster from copies of data directories
     #[arg(long)]
     new_cluster: bool,
     /// Data directory of a stopped node, or its `log.dirs` with commas; repeat it for further nodes
     #[arg(long, value_name = "DIR", required = true)]
     data: Vec<String>,
-    /// Nodes that will not return [default on one of three voters: the other two]
+    /// Nodes that will not return [default, if this node is one of three voters: the other two]
     #[arg(
         long,
         value_name = "IDS",

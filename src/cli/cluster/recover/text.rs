@@ -35,9 +35,9 @@ pub fn findings(report: &Report) -> String {
         let count = plural(report.lost_metadata_entries as i64, "change");
         text += &format!("Lost from the metadata: at least {count}.\n");
     }
-    text += "If the cluster ran on without the given nodes, its later topics, settings and records are lost, too.\n";
+    text += "If the cluster ran on without the given nodes, its later topics, configs and records are lost, too.\n";
     if report.has_bucket {
-        text += "The cluster has a backup. Its uploads count only as far as these nodes know of them, or have their records. \
+        text += "The cluster has a backup. This recovery uses only the uploads that these nodes know about, or whose records they have. \
                  Compare with `klamm backup restore --from-bucket URL --dry-run` first: the restore may keep more.\n";
     }
     text

@@ -25,9 +25,9 @@ const NOTICING_LAG: Duration = Duration::from_secs(4);
 
 #[derive(Args)]
 #[command(
-    after_help = "The exit code is 1 if the cluster has a problem. Partitions that move to other nodes, and topics that the user may not describe, are listed as problems but do not change the exit code. Neither do warnings. For more than 12 nodes, the text is shortened to what needs attention.
+    after_help = "The exit code is 1 if the cluster has a problem. Running reassignments, and topics that the user may not describe, are listed as problems but do not change the exit code. Warnings do not change it either. For more than 12 nodes, the text is shortened to what needs attention.
 
-A node may fail if all partitions can still be read and written without it, and the cluster can still be changed. It may also stop if that interrupts only topics for which you have chosen too few replicas. With --can-stop and --can-fail, the exit code is 0 for yes, and 1 for no. A loop can thus restart one node after the other, or replace their disks.
+--can-fail answers yes if, without the node, all partitions can still be read and written and the metadata can still be changed. --can-stop also answers yes if the stop interrupts only topics for which you have chosen too few replicas. With --can-stop and --can-fail, the exit code is 0 for yes, and 1 for no. A loop can thus restart one node after the other, or replace their disks.
 
 Examples:
   klamm cluster status
@@ -35,10 +35,10 @@ Examples:
   klamm cluster status --output json"
 )]
 pub struct StatusCommand {
-    /// Only say whether this node may stop now
+    /// Only check whether this node can be stopped safely now
     #[arg(long, value_name = "ID")]
     can_stop: Option<BrokerId>,
-    /// Only say whether this node and its disks may be lost now
+    /// Only check whether the cluster would survive the loss of this node and its disks now
     #[arg(long, value_name = "ID", conflicts_with = "can_stop")]
     can_fail: Option<BrokerId>,
     /// List all nodes and problems of a large cluster

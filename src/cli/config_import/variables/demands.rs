@@ -100,7 +100,7 @@ impl Demands {
                 continue;
             };
             return Some(format!(
-                "{unmet} asks for TLS or a login, but the listener {name} would use {}",
+                "{unmet} asks for TLS or authentication, but the listener {name} would use {}",
                 own.protocol.name()
             ));
         }
@@ -113,7 +113,7 @@ impl Demands {
         }
         let variable = self.sign.as_ref().filter(|_| !is_secured)?;
         Some(format!(
-            "{variable} asks for security, but this node would have no TLS, login or access control"
+            "{variable} asks for security, but this node would have no TLS, authentication or access control"
         ))
     }
 }

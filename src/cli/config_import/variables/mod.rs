@@ -221,12 +221,12 @@ impl Translator<'_> {
                 .filter(|_| is_unknown && !note.key.starts_with("listener.name."));
             if let Some(meant) = meant.filter(|_| note.blocks_start) {
                 self.result.refusals.push(format!(
-                    "{variable}: neither Kafka nor klamm has the config {}, but it resembles {meant}, which keeps clients out\n = help: correct the name of the variable, or remove it",
+                    "{variable}: neither Kafka nor klamm has the config {}, but it resembles {meant}, which restricts access\n = help: correct the name of the variable, or remove it",
                     note.key
                 ));
             } else if note.blocks_start {
                 self.result.refusals.push(format!(
-                    "{variable}: {what}\n = help: without this restriction, klamm would be more open than Kafka; remove the variable to accept that"
+                    "{variable}: {what}\n = help: without this restriction, klamm would be less secure than Kafka; remove the variable to accept that"
                 ));
             } else if what.starts_with(REJECTED) && !note.value.is_empty() {
                 // The default in its place may keep records for a shorter time, or in fewer copies.

@@ -206,7 +206,7 @@ fn mistyped_variable_is_not_called_a_restriction_of_kafka() {
         refusal.contains("resembles sasl.enabled.mechanisms"),
         "{refusal}"
     );
-    assert!(!refusal.contains("more open"), "{refusal}");
+    assert!(!refusal.contains("less secure"), "{refusal}");
 }
 
 #[test]

@@ -51,7 +51,7 @@ pub fn verify(paths: &[PathBuf], deep: bool, format: Format) -> Result {
         collect(path, &mut partitions, &mut promised, &mut report)?;
     }
     if partitions.is_empty() && report.findings.is_empty() && report.segments == 0 {
-        let tip = "name a data directory of a broker, or the directory of a partition in it";
+        let tip = "specify a data directory of a broker, or the directory of a partition in it";
         return Err(CliError::failed_with_tip(
             "there are no log segments to verify",
             tip,
@@ -150,7 +150,7 @@ fn collect(
         findings.warning(
             None,
             None,
-            "a log that was set aside: the broker does not serve its records",
+            "a quarantined log: the broker does not serve its records",
         );
         report.findings.extend(findings.into_vec());
     }

@@ -95,7 +95,7 @@ fn set_aside_log_is_a_warning() {
     one(
         found(root.path(), true),
         Severity::Warning,
-        &[&stray.display().to_string(), "set aside"],
+        &[&stray.display().to_string(), "quarantined"],
     );
 }
 

@@ -37,7 +37,7 @@ use klamm_network::connection::ClientError;
 #[command(
     after_help = "Stop all members of the group first. Nothing is changed without --execute, or if a named topic does not exist.
 
-A share group forgets which of its later jobs are finished. To pass one job, use 'klamm share skip' instead.
+After a reset, a share group delivers all jobs from the new offset on, including finished ones. To skip one job, use 'klamm share skip' instead.
 
 In exported CSV, a name gets an apostrophe in front if a spreadsheet would take it for a formula, or if it has control characters, which are escaped. --from-file restores such names; Kafka's tool does not.
 
@@ -65,7 +65,7 @@ pub struct ResetOffsets {
     all_topics: bool,
     #[command(flatten)]
     to: To,
-    /// Leave out the partitions whose offset would not fall, so that no record is skipped
+    /// Only move offsets backward, so that no record is skipped
     #[arg(long)]
     only_back: bool,
     /// Only show the new offsets; this is the default
@@ -81,7 +81,7 @@ pub struct ResetOffsets {
 
 #[derive(Args)]
 #[group(required = true, multiple = false)]
-#[command(next_help_heading = "Where to")]
+#[command(next_help_heading = "New offsets")]
 struct To {
     /// Reset to the first record
     #[arg(long)]
@@ -249,7 +249,7 @@ impl ResetOffsets {
             let message = format!("group {group} has committed no offsets");
             return Err(CliError::failed_with_tip(
                 message,
-                "name topics with --topic; 'klamm group list' shows all groups",
+                "specify topics with --topic; 'klamm group list' shows all groups",
             ));
         }
         let partitions = self.partitions(client, &committed, in_file, target).await?;

@@ -148,6 +148,7 @@ impl Security {
         if !is_new && !was_secure {
             return Err(format!(
                 "{} belongs to an existing cluster, and --secure can only create or join one\n \
+                 = help: to create a secured cluster, choose a new directory with --data NEW\n \
                  = help: docs/security.md describes how to secure an existing cluster",
                 data.display()
             ));
@@ -385,10 +386,10 @@ impl Prepared<'_> {
         };
         let text = if is_outdated {
             format!(
-                "Clients need TLS and a login. {administrator} keeps the earlier password; if it is lost, see \"Locked out\" in docs/security.md.\n"
+                "Clients need TLS and credentials. {administrator} keeps the earlier password; if it is lost, see \"Locked out\" in docs/security.md.\n"
             )
         } else {
-            "Clients need TLS and a login. ".into()
+            "Clients need TLS and credentials. ".into()
         };
         Access { options, text }
     }
@@ -423,7 +424,7 @@ impl Prepared<'_> {
         };
         let administrator = self.security.administrator;
         let text = format!(
-            "Clients need TLS and a login. The administrator is {administrator}; these files have the password:\n  \
+            "Clients need TLS and credentials. The administrator is {administrator}; these files have the password:\n  \
              {java} for Java and Kafka's tools\n{}  \
              {librdkafka} for librdkafka\n{}  \
              klamm itself needs only {options}\n\
@@ -513,6 +514,7 @@ mod tests {
         fs::write(dir.path().join(meta_properties::FILE_NAME), "").unwrap();
         let error = of(dir.path(), true, false).err().unwrap();
         assert!(error.contains("existing cluster"), "{error}");
+        assert!(error.contains("--data NEW"), "{error}");
         assert!(of(dir.path(), false, false).unwrap().is_none());
     }
 }

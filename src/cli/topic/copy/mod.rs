@@ -40,11 +40,11 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 #[command(
     after_help = "Copies the records that exist now, with their keys, values, headers and timestamps. Records of aborted transactions are left out. A TARGET that does not exist is created with the partitions and the configuration of SOURCE.
 
-If both topics have the same number of partitions, records keep theirs. Otherwise the key chooses the partition, and records without a key are spread over all. The partitions of SOURCE are then merged by timestamp.
+If both topics have the same number of partitions, each record keeps its partition number. Otherwise the key chooses the partition, and records without a key are spread over all partitions. The partitions of SOURCE are then merged by timestamp.
 
 For another cluster, the command registers the schemas of the records there, and gives the copies the ids of that registry. A key with a new id goes to the partition of its new hash.
 
-The command commits its progress in the cluster of SOURCE, in the group klamm-copy-to-TARGET, whose offsets do not expire. After an interruption, or when SOURCE has new records, the same command continues there and copies no record twice. Each filter has its own progress, so repeat the same absolute times. The command first waits until the records of the earlier run are replicated. After a run was killed or has failed, the next one needs the right to read TARGET, which must not have compacted or deleted the last copies.
+The command commits its progress in the cluster of SOURCE, in the group klamm-copy-to-TARGET, whose offsets do not expire. After an interruption, or when SOURCE has new records, the same command continues there and copies no record twice. Each filter has its own progress, so repeat the same absolute times. The command first waits until the records of the earlier run are replicated. After a run was killed or has failed, the next run needs READ on TARGET, and the last copied records must not have been compacted or deleted there.
 
 Examples:
   klamm topic copy orders orders-backup
@@ -60,7 +60,7 @@ pub struct Copy {
     /// Topic to copy to [default: with --to, the same name]
     #[arg(value_name = "TARGET", required_unless_present = "elsewhere")]
     target: Option<String>,
-    /// Broker of the target cluster, if it is another one. It gets the same login and TLS settings
+    /// Broker of the target cluster, if it is another one. The same credentials and TLS settings apply
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -68,7 +68,7 @@ pub struct Copy {
         group = "elsewhere"
     )]
     to: Vec<Address>,
-    /// Instead of --to: a profile with the address, the login and TLS of the target cluster
+    /// Instead of --to: a profile with the address, credentials and TLS settings of the target cluster
     #[arg(long, value_name = "NAME", group = "elsewhere")]
     to_profile: Option<String>,
     /// Number of partitions of TARGET [default: that of SOURCE, if TARGET is created]
@@ -202,7 +202,7 @@ impl Copy {
         let takeover = take_over(&there, name, &partitions(&target), earlier).await?;
         if earlier.is_some() && !takeover.is_inherited {
             note(format!(
-                "warning: the last run has not ended cleanly, and its producer in {name} cannot be looked up, which needs the right to read and Kafka 2.8; a request that is still under way would be written twice"
+                "warning: the last run has not ended cleanly, and its producer in {name} cannot be looked up, which needs the READ permission and Kafka 2.8; a request that is still under way would be written twice"
             ));
         }
         for (to, log) in &takeover.bounds {
@@ -317,13 +317,13 @@ impl From<CopyError> for CliError {
             CopyError::Truncated(..) => "copy the topic again, to a new one",
             CopyError::Deleted(_) => "run the same command again to continue after them",
             CopyError::NotRegistered(..) => {
-                "--to-registry names the registry of the target. If both clusters use the same ids, add --keep-schema-ids"
+                "--to-registry specifies the registry of the target. If both clusters use the same ids, add --keep-schema-ids"
             }
             CopyError::ForeignSchema { .. } => {
-                "name the parts that have schemas, as in --with-schemas value. If none has, add --keep-schema-ids"
+                "specify the parts that have schemas, as in --with-schemas value. If none has, add --keep-schema-ids"
             }
             CopyError::UnknownSchema(_) => {
-                "--registry names the registry of the source. If both clusters use the same ids, add --keep-schema-ids"
+                "--registry specifies the registry of the source. If both clusters use the same ids, add --keep-schema-ids"
             }
         };
         Self::failed_with_tip(error.to_string(), tip)

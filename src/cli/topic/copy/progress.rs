@@ -86,7 +86,7 @@ impl Progress {
                 "topic {} has records already, and group {} does not know how far {} was copied to it",
                 self.target, self.group, self.source
             ),
-            "name a topic that does not exist or is empty, or add --append. To continue an earlier copy, repeat its filter with the same absolute times",
+            "specify a topic that does not exist or is empty, or add --append. To continue an earlier copy, repeat its filter with the same absolute times",
         )
     }
 

@@ -29,7 +29,7 @@ pub async fn open(
     let is_same_cluster = from.cluster_id == to.cluster_id;
     if is_same_cluster && source.name == name {
         return Err(CliError::Usage(format!(
-            "topic {name} cannot be copied to itself; name another TARGET, or another cluster with --to"
+            "topic {name} cannot be copied to itself; specify another TARGET, or another cluster with --to"
         )));
     }
     let target = match there.topic(name, false).await {
@@ -59,7 +59,7 @@ pub async fn open(
                 "topic {name} exists, and has {}",
                 plural(count, "partition")
             ),
-            "leave out --partitions, or name a topic that does not exist",
+            "leave out --partitions, or specify a topic that does not exist",
         ));
     }
     let resource = ConfigResource::Topic(name.to_owned());
@@ -92,7 +92,7 @@ async fn create(
         Some(ErrorCode::TopicAuthorizationFailed) => CliError::failed_with_tip(
             error.to_string(),
             format!(
-                "create topic {name} first, or ask for the right describe-configs on {}",
+                "create topic {name} first, or ask for the permission describe-configs on {}",
                 source.name
             ),
         ),
