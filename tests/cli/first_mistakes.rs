@@ -107,7 +107,7 @@ fn the_configuration_has_typos() {
         "serve --config klamm.toml --check",
         &[
             "unknown key `log.retention.hour`\n  --> klamm.toml:1:1",
-            "the most similar config is `log.retention.hours`",
+            "the nearest key is `log.retention.hours`",
             "--> klamm.toml:2:18",
             "use node.id",
             "klamm runs one thread per core",
@@ -125,7 +125,7 @@ fn the_configuration_has_typos() {
         "serve --set num.partition=3",
         &[
             "unknown key `num.partition`",
-            "the most similar config is `num.partitions`",
+            "the nearest key is `num.partitions`",
         ],
     );
     at.fails(2, "serve --set num.partitions", &["use --set key=value"]);

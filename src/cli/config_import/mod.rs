@@ -220,7 +220,7 @@ fn absence(name: &str) -> String {
         // Other Kafka versions and plugins have keys that are not in klamm's list of unsupported
         // keys.
         (None, Some(nearest)) => {
-            format!("klamm has no counterpart; the most similar config is {nearest}")
+            format!("klamm has no counterpart; the closest match is {nearest}")
         }
         (None, None) => "klamm has no counterpart".to_owned(),
     }

@@ -47,7 +47,7 @@ log.segment.bytes = \"1GiB\"
 #   inter.broker.listener.name = PLAINTEXT: nodes use the listener PLAINTEXT or the first one; set the config again if they need another
 #   listeners = CONTROLLER://:9093: brokers and controllers share the listeners of a node
 #   log.dirs = /var/lib/kafka/a,/var/lib/kafka/b: klamm cannot take over data of Kafka; choose new directories with log.dirs
-#   log.retention.hour = 5: klamm has no counterpart; the most similar config is log.retention.hours
+#   log.retention.hour = 5: klamm has no counterpart; the closest match is log.retention.hours
 #   num.network.threads = 3: klamm runs one thread per core, and all share the work
 #   retries = <left out>: klamm has no counterpart
 ";
