@@ -49,7 +49,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.instance }} commit no records"
-          description: No other replica could take over. klamm cluster status names the cause.
+          description: No other replica could take over. klamm cluster status shows the cause.
 
       - alert: KlammSlowFollower
         expr: klamm_follower_slow > 0
@@ -65,14 +65,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.instance }} are under-replicated"
-          description: A follower is down, too slow or throttled. klamm cluster status names it.
+          description: A follower is down, too slow or throttled. klamm cluster status shows which one.
 
       - alert: KlammUncleanElection
         expr: increase(kafka_controller_controllerstats_uncleanleaderelections_total[10m]) > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $value | humanize }} partitions have a leader that may lack records"
-          description: No in-sync replica was available. The log of the active controller names the partitions.
+          description: No in-sync replica was available. The log of the active controller lists the partitions.
 
       - alert: KlammLateTransactions
         expr: kafka_server_replicamanager_partitionswithlatetransactionscount > 0
@@ -80,7 +80,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.instance }} have a transaction that does not end"
-          description: Consumers at read_committed wait for it. klamm transaction find-hanging names it.
+          description: Consumers at read_committed wait for it. klamm transaction find-hanging lists it.
 
       - alert: KlammLogDirectoryOffline
         expr: kafka_log_logmanager_logdirectoryoffline > 0
@@ -95,7 +95,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot serve {{ $value }} replicas"
-          description: Their disk has failed, or their logs are damaged. klamm cluster status names them, and says what to do.
+          description: Their disk has failed, or their logs are damaged. klamm cluster status lists them, and says what to do.
 
       - alert: KlammDiskAlmostFull
         expr: klamm_log_directory_free_bytes / klamm_log_directory_total_bytes < 0.1
@@ -169,7 +169,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is {{ $value }} entries behind the metadata log"
-          description: It uses outdated metadata.
+          description: The node uses outdated metadata.
 
       - alert: KlammGroupFallsBehind
         expr: klamm_consumergroup_max_lag > 10000 and delta(klamm_consumergroup_max_lag[30m]) > 0
@@ -211,7 +211,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "link {{ $labels.link }} is {{ $value | humanizeDuration }} behind its source"
-          description: The loss of the source would lose these records, or the offsets of groups. It also fires during a long first copy. Replace the limit of five minutes with yours.
+          description: The loss of the source would lose these records, or the offsets of groups. This alert also fires during a long first copy. Replace the limit of five minutes with yours.
 
       - alert: KlammLinkPaused
         expr: max by (job, link) (klamm_link_paused) > 0
@@ -219,7 +219,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "link {{ $labels.link }} is paused"
-          description: It copies nothing until klamm link alter --resume.
+          description: The link copies nothing until you run klamm link alter --resume.
 
       - alert: KlammLinkLateRecords
         expr: klamm_link_late_records > 0
@@ -234,14 +234,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit records to the {{ $labels.cause }}"
-          description: It drops records when its buffer is full. klamm cluster status says why.
+          description: The node drops audit records when its buffer is full. klamm cluster status says why.
 
       - alert: KlammAuditRecordsDropped
         expr: increase(klamm_audit_dropped_records_total[15m]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has dropped records of its audit log"
-          description: klamm audit --check names the period.
+          description: klamm audit --check shows the period.
 
       - alert: KlammBackupLate
         expr: klamm_backup_age_seconds > 2 * klamm_backup_interval_seconds + 60
@@ -249,7 +249,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has had no complete restore point for {{ $value | humanizeDuration }}"
-          description: A restore would lose them, and tiered topics fill the disks. klamm cluster status says why.
+          description: A restore would lose the records written since the last complete restore point, and tiered topics fill the disks. klamm cluster status says why.
 
       - alert: KlammBucketObjectLost
         expr: klamm_bucket_bad_objects > 0
@@ -257,4 +257,4 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} finds {{ $value }} objects of the bucket missing or damaged"
-          description: Consumers wait at their records. klamm cluster status names the objects.
+          description: Consumers cannot read past the records in these objects. klamm cluster status lists the objects.

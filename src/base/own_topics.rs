@@ -43,7 +43,7 @@ pub fn loss(name: &str, registry_topic: &str) -> Option<Loss> {
             "'klamm group delete GROUP' deletes the progress of one group",
         ),
         AUDIT => (
-            "the history of logins and changes would be lost",
+            "the history of authentications and changes would be lost",
             "audit.retention.ms limits the audit log, and only your own topic of that name can be deleted",
         ),
         _ if name == SCHEMAS || name == registry_topic => (

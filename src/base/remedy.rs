@@ -169,7 +169,7 @@ fn advice(dir: &Path, contents: Contents, (uid, gid): (u32, u32), is_in_containe
             Contents::OfNode | Contents::Unknown => "run the container as the owner of its data",
         };
         return format!(
-            "{first}, or give the mounted folder of the host to user {uid} and group {gid}"
+            "{first}, or give the mounted host directory to user {uid} and group {gid}"
         );
     }
     let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());

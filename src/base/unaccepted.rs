@@ -53,7 +53,7 @@ impl Reason {
             Self::Deleted => format!("retention or a user deleted {them}"),
             Self::Compacted => format!("compaction removed {them}"),
         };
-        format!("{} {were} given up, because {cause}", plural(jobs, "job"))
+        format!("{} {were} archived, because {cause}", plural(jobs, "job"))
     }
 }
 

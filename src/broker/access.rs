@@ -61,6 +61,6 @@ impl Access {
         };
         let (operation, resource_type) = (operation.name(), kind.name());
         let resource = name.escape_debug();
-        warn!(%principal, %host, operation, resource_type, %resource, %reason, skipped, "denied an operation; `klamm acl` shows and changes the rights");
+        warn!(%principal, %host, operation, resource_type, %resource, %reason, skipped, "denied an operation; `klamm acl` shows and changes the ACLs");
     }
 }

@@ -97,7 +97,7 @@ pub async fn add_rules(console: Arc<Console>, mut request: Request) -> Result<Re
         {
             return Err(Error::new(
                 400,
-                "a rule needs the name of a user or a group",
+                "an ACL needs the name of a user or a group",
             ));
         }
         rule.resource = respelled(rule.resource.clone());
@@ -196,7 +196,7 @@ fn named<T: Copy>(all: &[T], name: fn(T) -> &'static str, wanted: &str) -> Resul
     found.ok_or_else(|| {
         Error::new(
             400,
-            format!("`{wanted}` is not known in this part of a rule"),
+            format!("`{wanted}` is not valid in this field of an ACL"),
         )
     })
 }

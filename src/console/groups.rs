@@ -44,7 +44,10 @@ pub async fn list(_: Arc<Console>, request: Request) -> Result<Response, Error> 
 pub async fn lags(console: Arc<Console>, mut request: Request) -> Result<Response, Error> {
     let names: Vec<String> = request.json().await?;
     if names.len() > LAGS_MAX {
-        return Err(Error::new(400, format!("name at most {LAGS_MAX} groups")));
+        return Err(Error::new(
+            400,
+            format!("specify at most {LAGS_MAX} groups"),
+        ));
     }
     let caller = &request.caller;
     let mut asked = Vec::new();

@@ -50,7 +50,7 @@ pub async fn preview(_: Arc<Console>, mut request: Request) -> Result<Response, 
     let name = required(&request, "name")?;
     let options: ResetOptions = request.json().await?;
     if options.partition.is_some() && options.topic.is_none() {
-        return Err(Error::new(400, "name the topic of the partition"));
+        return Err(Error::new(400, "specify the topic of the partition"));
     }
     let client = request.caller.client();
     let mut group = Group::describe(client, &name).await?;

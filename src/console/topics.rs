@@ -75,7 +75,10 @@ pub async fn list(_: Arc<Console>, request: Request) -> Result<Response, Error> 
 pub async fn sizes(console: Arc<Console>, mut request: Request) -> Result<Response, Error> {
     let names: Vec<String> = request.json().await?;
     if names.len() > SIZES_MAX {
-        return Err(Error::new(400, format!("name at most {SIZES_MAX} topics")));
+        return Err(Error::new(
+            400,
+            format!("specify at most {SIZES_MAX} topics"),
+        ));
     }
     let (client, names) = (
         request.caller.client(),

@@ -310,7 +310,7 @@ impl Controller {
             records = self.compare_logs(draft, now);
         } else if self.next_election <= now {
             self.because(
-                "the regular election chose the preferred replica, or one for a partition without a leader",
+                "the periodic leader election chose the preferred replica, or a leader for a partition that had none",
             );
             let all = self.run_periodic_elections(draft, now, &mut records);
             self.next_election = match all {

@@ -77,15 +77,15 @@ fn forbidden_file<'a>(link: &'a Link, broker: &Broker) -> Option<&'a str> {
 pub fn login_warnings(link: &Link, broker: &Broker) -> Vec<Note> {
     let node = broker.id;
     let fixed = forbidden_file(link, broker).map(|path| {
-        format!("Node {node} keeps the link's first token, which may expire. To read the file for each login, it needs file://{path} in sasl.oauthbearer.allowed.urls.")
+        format!("Node {node} keeps the link's first token, which may expire. To read the file for each authentication, it needs file://{path} in sasl.oauthbearer.allowed.urls.")
     });
     let rules = &broker.config().authorizer;
     let is_open = !rules.is_enabled()
         || rules.allow_everyone_if_no_acl_found
         || rules.super_users().any(|it| it == "User:ANONYMOUS");
     let open = (is_open && !link.login.0.is_empty()).then(|| {
-        let writes = if link.forwards_writes { ", and write to the source with the link's login" } else { "" };
-        format!("The source is secured, but node {node} lets clients in without an ACL. They can read the mirrors{writes}.")
+        let writes = if link.forwards_writes { ", and write to the source with the link's credentials" } else { "" };
+        format!("The source is secured, but node {node} allows access without an ACL. They can read the mirrors{writes}.")
     });
     fixed.into_iter().chain(open).map(Note::warning).collect()
 }

@@ -91,7 +91,7 @@ impl Links {
             "`klamm link status {link}` lists them. To copy a topic again, run `klamm link recopy {link} --topics TOPIC`. To keep it as it is, run `klamm link promote {link} --force --topics TOPIC`."
         );
         let check = format!(
-            "Check the source, the network and the link's rights. `klamm link status {link}` shows more."
+            "Check the source, the network and the link's permissions. `klamm link status {link}` shows more."
         );
         let kinds: [(&'static str, &Filter<'_>, &str, String); 2] = [
             (STOPPED, &is_stopped, "has stopped", repair),
@@ -125,7 +125,7 @@ impl Links {
             let own = own.map(|why| format!("Node {} cannot use link {link}: {why}.", self.broker.id));
             let noted = notes.iter().find(|it| it.kind == kind).map(|first| match kind {
                 note::TOPIC_NOT_COPIED => format!("Link {link} cannot copy some topics of its source."),
-                note::HIDDEN => format!("The login of link {link} cannot see all topics and groups that the link has to copy."),
+                note::HIDDEN => format!("The user of link {link} may not describe all topics and groups that the link has to copy."),
                 note::PROMOTION_WAITS => format!("The promotion of link {link} waits, and its topics accept no records. `klamm link promote {link} --cancel` ends that."),
                 note::LATE_RECORDS => format!("The source of link {link} has records that were written after the promotion."),
                 _ => first.text.clone(),

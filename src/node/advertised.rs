@@ -33,7 +33,7 @@ pub struct Occupied {
     cluster_id: String,
 }
 
-pub(super) const ADVICE: &str = "Give this node its own address in advertised.listeners, or stop the other cluster. To rehearse a restore, use `klamm serve --temporary --from-bucket URL`.";
+pub(super) const ADVICE: &str = "Give this node its own address in advertised.listeners, or stop the other cluster. For a restore drill, use `klamm serve --temporary --from-bucket URL`.";
 
 /// A listener of this node.
 struct Own {

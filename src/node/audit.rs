@@ -115,11 +115,11 @@ impl Audit {
                 .store(delay.is_some() || is_taken, Relaxed);
             self.set_concern(AUDIT_TOPIC, match delay {
                 _ if is_taken => Some(Concern {
-                    problem: format!("The audit log of node {id} waits in its buffer, because a topic of a user has the name {AUDIT}."),
+                    problem: format!("The audit records of node {id} stay in its buffer, because a user's topic has the name {AUDIT}."),
                     advice: format!("Move the applications and the records of that topic to another name, with `klamm topic copy`. Then run `klamm topic delete {AUDIT} --force`."),
                 }),
                 Some((_, why)) => Some(Concern {
-                    problem: format!("The audit log of node {id} waits in its buffer: {why}."),
+                    problem: format!("The audit records of node {id} stay in its buffer: {why}."),
                     advice: "Remove the cause before the buffer is full. The node then continues by itself.".into(),
                 }),
                 None => None,
@@ -132,7 +132,7 @@ impl Audit {
             let is_recent = dropped_at.is_some_and(|at| at.elapsed() < DROPS_ARE_NEWS);
             self.set_concern(AUDIT_DROPS, is_recent.then(|| Concern {
                 problem: format!("Node {id} has dropped {total} records of its audit log, because its buffer was full or too slow."),
-                advice: "`klamm audit --check` names the period. If the topic was not available, raise audit.buffer.bytes.".into(),
+                advice: "`klamm audit --check` shows the period. If the topic was not available, raise audit.buffer.bytes.".into(),
             }));
         }
     }

@@ -76,9 +76,9 @@ pub enum StartError {
     Occupied(crate::advertised::Occupied),
     #[error("{0}. {advice}", advice = crate::other_cluster::ADVICE)]
     OtherCluster(#[from] crate::other_cluster::OtherCluster),
-    #[error("the node was stopped before it served")]
+    #[error("the node was stopped before it was ready")]
     Stopped,
-    #[error("cannot set aside the unused cluster in {}: {source}. Start again with an empty directory", dir.display())]
+    #[error("cannot quarantine the unused cluster in {}: {source}. Start again with an empty directory", dir.display())]
     SetAside { dir: PathBuf, source: io::Error },
     #[error("cannot read or write the cluster secret in {}: {}", dir.display(), explained(source, dir))]
     Secret { dir: PathBuf, source: io::Error },

@@ -40,20 +40,20 @@ pub(super) fn warn_about(settings: &Settings, is_temporary_copy: bool) {
         let (name, security) = (&address.name, config.listener(&address.name));
         if !security.is_some_and(|it| it.protocol.has_sasl()) {
             warn!(
-                "{key} opens this node to the network: it has the security of listener {name}, which is meant for this machine and asks for no password"
+                "{key} exposes this node to the network: it has the security configs of listener {name}, which is meant for local clients and requires no password"
             );
         }
     }
     for entry in config.authorizer.misspelled_super_users() {
         warn!(
             entry,
-            "an entry of super.users names no user and no group; write User:NAME or Group:NAME, and separate them with semicolons"
+            "an entry of super.users is neither a user nor a group; write User:NAME or Group:NAME, and separate them with semicolons"
         );
     }
     // A temporary copy sets it by itself, and has no later start.
     if config.cluster.security_downgrade_enable && !is_temporary_copy {
         warn!(
-            "{DOWNGRADE} is set, so a missing key can open this node; remove it after this start"
+            "{DOWNGRADE} is set, so a missing config can leave this node unsecured; remove it after this start"
         );
     }
 }
@@ -86,13 +86,13 @@ fn log_rules_for_groups(broker: &Broker) {
     let mut of_groups = acls.filter(|acl| acl.principal.starts_with(GROUP));
     for acl in of_groups.by_ref().take(LINES) {
         let rule = acl.to_string();
-        warn!(rule = %escaped(&rule), "{GROUPS_CLAIM} is now set, so this stored rule takes effect");
+        warn!(rule = %escaped(&rule), "{GROUPS_CLAIM} is now set, so this stored ACL takes effect");
     }
     let count = of_groups.count();
     if count > 0 {
         warn!(
             count,
-            "further rules for groups take effect; `klamm acl list` shows them"
+            "more ACLs for groups take effect; `klamm acl list` shows them"
         );
     }
 }

@@ -124,7 +124,7 @@ impl fmt::Display for Standing {
         let missing = match (spare_voters, self.nodes) {
             (0, 0..=1) => Some("two more nodes"),
             (0, 2) => Some("a third node"),
-            (0, _) => return f.write_str("the other nodes get a vote when they have caught up"),
+            (0, _) => return f.write_str("the other nodes become voters when they have caught up"),
             _ => None,
         };
         let raise = format!("'klamm cluster rebalance --raise {SAFE_REPLICAS}'");

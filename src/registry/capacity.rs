@@ -51,7 +51,7 @@ pub fn check(state: &State, records: &[Record], limit: usize) -> Result<(), Erro
     }
     if added > replaced && state.bytes() + added - replaced > limit {
         return Err(errors::too_large(format!(
-            "The registry would have more than {limit} bytes of schemas and settings. {advice}"
+            "The registry would have more than {limit} bytes of schemas and configs. {advice}"
         )));
     }
     Ok(())

@@ -225,7 +225,7 @@ async fn charge(session: &Session, records: &[Record], deadline: Instant) -> Res
     if !throttle.is_zero() && Instant::now() + throttle + for_writing > deadline {
         let (principal, seconds) = (session.principal(), throttle.as_secs() + 1);
         let message = format!(
-            "{principal} has exceeded its quota producer_byte_rate, which schemas count for. Nothing was changed; try again in {seconds} s."
+            "{principal} has exceeded its quota producer_byte_rate, which includes schemas. Nothing was changed; try again in {seconds} s."
         );
         return Err(Error::new(429, message));
     }

@@ -46,7 +46,7 @@ pub enum Stalled {
     #[error("an incomplete request received only {brought} bytes in {millis} ms")]
     Peer { brought: usize, millis: u128 },
     #[error(
-        "a request of {size} bytes arrived too slowly while others waited for its memory (queued.max.request.bytes)"
+        "a request of {size} bytes arrived too slowly, and held memory that other requests needed (queued.max.request.bytes)"
     )]
     Memory { size: usize },
 }

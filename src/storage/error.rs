@@ -219,8 +219,7 @@ pub enum LogError {
     Corrupt { path: PathBuf, position: u64 },
     /// Creating the log could overwrite another one.
     #[error(
-        "{} is of a log that is not open; it is left as it is, and no other log is made in its place: move its directory away, or restart the \
-         broker, which opens it",
+        "{} belongs to a log that is not open, so klamm leaves it unchanged and creates no log in its place. Move its directory away, or restart the node to open it",
         path.display()
     )]
     Occupied { path: PathBuf },

@@ -28,8 +28,8 @@ const WANTED_FOR: u32 = 30;
 #[error(
     "log directory {} has {free} bytes of free space; {} if less than {floor} would remain{}",
     path.display(),
-    if *is_background { "restores, links and moves wait" } else { "producers are rejected" },
-    if *is_background { ", which is left to producers" } else { " (log.dir.min.free.bytes)" }
+    if *is_background { "restores, links and reassignments pause" } else { "producers are rejected" },
+    if *is_background { ", which is reserved for producers" } else { " (log.dir.min.free.bytes)" }
 )]
 pub struct NoRoom {
     pub path: PathBuf,

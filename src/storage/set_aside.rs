@@ -151,7 +151,7 @@ impl SetAside {
                     let _ = disk.remove_dir_all(&dir);
                 }
                 Err(error) => {
-                    tracing::warn!(path = %dir.display(), %error, "cannot read the description of set-aside records; remove the directory if you do not need them");
+                    tracing::warn!(path = %dir.display(), %error, "cannot read the description of quarantined records; remove the directory if you do not need them");
                 }
             }
         }
@@ -200,9 +200,9 @@ impl SetAside {
         let (partition, path) = (&records.partition, records.path.display());
         let (from, to) = (records.offsets.start, records.offsets.end);
         if records.were_committed() {
-            tracing::warn!(%partition, from, to, %path, "set committed records aside before a truncation; read them with klamm dump within 7 days");
+            tracing::warn!(%partition, from, to, %path, "quarantined committed records before a truncation; read them with klamm dump within 7 days");
         } else {
-            tracing::info!(%partition, from, to, %path, "set records aside before a truncation");
+            tracing::info!(%partition, from, to, %path, "quarantined records before a truncation");
         }
         self.all.lock().push(records);
         Ok(())
@@ -243,10 +243,10 @@ impl SetAside {
             let dir = records.path.parent().expect("the path has two parts");
             match disk.remove_dir_all(dir) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    tracing::debug!(path = %dir.display(), %error, "cannot remove set-aside records; retrying later");
+                    tracing::debug!(path = %dir.display(), %error, "cannot remove quarantined records; retrying later");
                 }
                 Ok(()) | Err(_) => {
-                    tracing::info!(partition = %records.partition, path = %dir.display(), "removed set-aside records");
+                    tracing::info!(partition = %records.partition, path = %dir.display(), "removed quarantined records");
                     removed.insert(&records.path);
                 }
             }
@@ -312,7 +312,7 @@ fn copy(disk: &dyn Disk, piece: &Piece, to: &Path) -> io::Result<()> {
         let part = &mut buffer[..(end - at).min(STEP) as usize];
         // An unreadable block must not prevent the truncation that replaces it.
         if let Err(error) = source.read_exact_at(part, at) {
-            tracing::warn!(path = %piece.path.display(), position = at, %error, "cannot read records to set them aside; the copy has zeros there");
+            tracing::warn!(path = %piece.path.display(), position = at, %error, "cannot read records to quarantine them; the copy has zeros there");
             part.fill(0);
         }
         target.write_all_at(&[IoSlice::new(part)], at - start)?;

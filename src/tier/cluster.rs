@@ -28,7 +28,7 @@ const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(600);
 pub const ROUND_INTERVAL: Duration = Duration::from_secs(2);
 /// The status is judged from the bucket, so the folder is listed at least this often.
 const LIST_INTERVAL: Duration = Duration::from_secs(30);
-const LATE_LISTING: &str = "the store does not list an object that it has just stored, so a restore may miss records; use a store with consistent listings, and no cache before it";
+const LATE_LISTING: &str = "the object store does not list an object that it has just stored, so a restore may miss records; use an object store with consistent listings, and no cache in front of it";
 
 /// What this node knows of the folder, while it is the controller.
 #[derive(Default)]

@@ -146,7 +146,7 @@ impl Tier {
         let (what, why) = upload.or(other).or(repeated).or(defect)?;
         Some(Concern {
             problem: format!("Node {} cannot {what}: {why}.", self.broker.id),
-            advice: "The node keeps trying. Meanwhile, new records may have no backup, and tiered topics fill the disks. `klamm backup status` shows what waits.".into(),
+            advice: "The node keeps trying. Meanwhile, new records may have no backup, and tiered topics fill the disks. `klamm backup status` shows the pending uploads.".into(),
         })
     }
 
@@ -174,7 +174,7 @@ impl Tier {
         };
         Some(Concern {
             problem: format!("The backup has had no complete restore point for {} minutes: {why}.", age.ms / 60_000),
-            advice: "`klamm backup now` names all partitions that are behind, and `klamm backup status` shows what waits. The first upload of existing records takes a while.".into(),
+            advice: "`klamm backup now` lists all partitions that are behind, and `klamm backup status` shows the pending uploads. The first upload of existing records takes a while.".into(),
         })
     }
 
@@ -201,7 +201,7 @@ impl Tier {
             ""
         };
         let remedy = if !bad.is_missing || self.broker.metadata.image().own_claim().is_some() {
-            "Bring the object back, for example from an earlier version, and remove rules that let objects of the bucket expire."
+            "Restore the object, for example from an earlier version, and remove the bucket's lifecycle rules that expire objects."
         } else {
             "The cluster that owns the bucket has probably deleted these records since the restore."
         };
@@ -214,7 +214,7 @@ impl Tier {
                 folder.path(bad.object)
             ),
             advice: format!(
-                "{remedy} Consumers wait at these records. `klamm topic restore {0} --as NAME --latest --accept-missing` copies all other uploads. To give up these records and all earlier ones, run `klamm topic delete-records {0}:{1} --offset {2}`.",
+                "{remedy} Consumers wait at these records. `klamm topic restore {0} --as NAME --latest --accept-missing` copies all other uploads. To discard these records and all earlier ones, run `klamm topic delete-records {0}:{1} --offset {2}`.",
                 name.topic, name.partition, offsets.end
             ),
         }

@@ -129,7 +129,7 @@ impl Tier {
             && let Err(error) = self.change(&self.broker.controller, request).await
         {
             return Err(StoreError::Failed(format!(
-                "the controller has not given up the deleted topics: {error}"
+                "the controller has not released the deleted topics: {error}"
             )));
         }
         ids.retain(|id| !is_restorable(id));

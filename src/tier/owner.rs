@@ -82,11 +82,11 @@ impl Ownership {
             Standing::Waiting | Standing::Owner => return None,
             Standing::Unset => (
                 format!("the cluster has a bucket, but this node has no {URL}"),
-                format!("Restart it with the URL of the other nodes. To do without a bucket, run `klamm config alter --broker-defaults --config {ENABLE_BY_DEFAULT}=false`, and give up the uploads of each tiered topic with remote.storage.enable=false and remote.log.delete.on.disable=true."),
+                format!("Restart it with the URL of the other nodes. To do without a bucket, run `klamm config alter --broker-defaults --config {ENABLE_BY_DEFAULT}=false`, and delete the uploads of each tiered topic with remote.storage.enable=false and remote.log.delete.on.disable=true."),
             ),
             Standing::Unmarked => (
                 "this is not the bucket that the cluster has used, or it has been emptied".into(),
-                format!("Correct {URL}, or mount its file system; if the store is restarting, wait. To move the backup here, copy all its objects. To begin a new backup at this URL, run {TAKE_OVER}; records that are only in the former bucket are then missing."),
+                format!("Correct {URL}, or mount its file system; if the object store is restarting, wait. To move the backup here, copy all its objects. To begin a new backup at this URL, run {TAKE_OVER}; records that are only in the former bucket are then missing."),
             ),
             Standing::Former => (
                 "the cluster has used this bucket before, but has taken another one over".into(),
@@ -117,11 +117,11 @@ impl Ownership {
             ),
             Standing::Temporary => (
                 "it is a temporary copy, which only reads the bucket".into(),
-                "For a cluster that stays, use `klamm backup restore`.".into(),
+                "For a permanent cluster, use `klamm backup restore`.".into(),
             ),
             Standing::Failed(why) => (
                 why.clone(),
-                "The node keeps trying, and reads its keys only when it starts. Meanwhile, new records have no backup, and tiered topics fill the disks.".into(),
+                "The node keeps trying, and reads its credentials only when it starts. Meanwhile, new records have no backup, and tiered topics fill the disks.".into(),
             ),
         };
         let is_explained = matches!(self.standing, Standing::Diverged(_));
@@ -135,7 +135,7 @@ impl Ownership {
     }
 }
 
-const RESTORE_AGAIN: &str = "To keep the newer records, stop that cluster, and restore again with `klamm backup restore`. To give them up, add --accept-loss to the take-over.";
+const RESTORE_AGAIN: &str = "To keep the newer records, stop that cluster, and restore again with `klamm backup restore`. To discard them, add --accept-loss to the take-over.";
 
 fn newer_backup(time: TimestampMs) -> String {
     format!(
@@ -364,7 +364,7 @@ impl Tier {
     ) -> Result<(), ApiError> {
         let refused = |message: String| ApiError::new(ErrorCode::PolicyViolation, message);
         if self.is_temporary {
-            return Err(refused("a temporary copy only reads the bucket; use `klamm backup restore` for a cluster that stays".into()));
+            return Err(refused("a temporary copy only reads the bucket; use `klamm backup restore` for a permanent cluster".into()));
         }
         let failed =
             |error: StoreError| ApiError::new(ErrorCode::KafkaStorageError, error.to_string());

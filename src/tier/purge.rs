@@ -64,7 +64,7 @@ impl Tier {
                     topic: name.clone(),
                     partition: 0,
                     problem: format!(
-                        "the topic is deleted, but the store still lists objects below {folder}/"
+                        "the topic is deleted, but the object store still lists objects below {folder}/"
                     ),
                 });
             }

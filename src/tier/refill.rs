@@ -60,7 +60,7 @@ impl WindowError {
                 "Let the records stay in the bucket with local.retention.ms, or wait until they have expired."
             }
             _ => {
-                "The node keeps trying. Its log and the other problems in the status may name the cause."
+                "The node keeps trying. Its log and the other problems in `klamm cluster status` may show the cause."
             }
         }
     }

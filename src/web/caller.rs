@@ -125,7 +125,7 @@ impl Caller {
     pub(crate) fn lacks(&self, operation: AclOperation, resource: &str, remedy: &str) -> Error {
         let (principal, operation) = (self.session.principal(), operation.name());
         Error::forbidden(format!(
-            "{principal} lacks the right {operation} on {resource}; {remedy}"
+            "{principal} lacks the permission {operation} on {resource}; {remedy}"
         ))
     }
 
@@ -157,6 +157,6 @@ impl Caller {
             }
             _ => return Ok(()),
         };
-        Err(Error::unauthorized(format!("{reason}; log in again")))
+        Err(Error::unauthorized(format!("{reason}; authenticate again")))
     }
 }

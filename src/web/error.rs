@@ -36,7 +36,7 @@ impl Error {
         if self.code == 40301 && self.message.contains("TOPIC_AUTHORIZATION_FAILED") {
             let operation = operation.name();
             self.message += &format!(
-                "; the call needs the right {operation} on the topic, and `klamm acl allow` gives it"
+                "; the call needs the permission {operation} on the topic, and `klamm acl allow` grants it"
             );
         }
         self

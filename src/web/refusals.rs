@@ -56,12 +56,12 @@ fn finding(subject: &Subject<'_>, error: &Error) -> Option<Finding> {
         (Part::Registry, _) => (
             "schema registry",
             "",
-            "The client has got the reason in the response.",
+            "The client received the reason in the response.",
         ),
         (Part::Rest, _) => (
             "REST proxy",
             "",
-            "The client has got the reason in the response.",
+            "The client received the reason in the response.",
         ),
     };
     let code = error.code;

@@ -61,6 +61,6 @@ impl Caller {
 fn busy() -> Error {
     Error::new(
         503,
-        "too many large responses are not received yet; try again in a moment",
+        "too many large responses are still being sent; try again in a moment",
     )
 }

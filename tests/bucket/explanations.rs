@@ -145,10 +145,13 @@ fn failed_reads_leave_the_status_without_another_consumer() {
     directory.unmounted(|| {
         site.restart();
         let began = Instant::now();
-        eventually("more than the ten seconds that a store may fail", || {
-            assert!(fetch(&mut site.client, "t", 0).is_err());
-            (began.elapsed().as_secs() > 10).then_some(())
-        });
+        eventually(
+            "more than the ten seconds that an object store may fail",
+            || {
+                assert!(fetch(&mut site.client, "t", 0).is_err());
+                (began.elapsed().as_secs() > 10).then_some(())
+            },
+        );
         site.await_status("mount");
     });
     site.await_status("everything works");

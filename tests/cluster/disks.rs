@@ -107,7 +107,7 @@ fn disk_is_emptied_under_load_although_its_node_is_killed_in_a_switch() {
     for words in [
         "began to move logs",
         "finished moving logs",
-        "cancelled the move of logs",
+        "canceled the move of logs",
     ] {
         assert!(events.contains(words), "{words}: {events}");
     }

@@ -65,7 +65,7 @@ secured("the commands of lists show the same rows", async ({ node, user, admin, 
     ["groups/billing/members", "No members", /no members/],
     ["queues/workers/dead-letters", "No dead letters", /has no dead letters/],
     ["users", "Mechanisms", /admin/],
-    ["acls", "No rules", /^/],
+    ["acls", "No ACLs", /^/],
     ["events?topic=orders-us", "was created", /The topic was created/],
   ]) {
     await open(screen);
@@ -166,7 +166,7 @@ secured("the commands of users and rules make the same changes", async ({ user, 
     ["ALLOW", "10.0.0.0/8"],
     ["DENY", ""],
   ]) {
-    await user.click("Add rule");
+    await user.click("Add ACL");
     await user.field("User").fill("alice");
     await user.field("Permission").selectOption(permission);
     await user.field("Name").fill("orders");
@@ -190,14 +190,14 @@ secured("the command that removes a rule keeps similar ones", async ({ user, pag
     .getByRole("row", { name: /Allow.*Any address/ })
     .getByRole("button")
     .click();
-  await user.sees("Remove this rule?");
+  await user.sees("Remove this ACL?");
   await runInstead();
   const left = JSON.parse(admin("klamm acl list --output json")).map((it) => `${it.permission} ${it.host}`);
   assert.deepEqual(left.sort(), ["ALLOW 10.0.0.0/8", "DENY *"]);
 });
 
 secured("commands use a profile, and the authority can be downloaded", async ({ node, user, page }) => {
-  await user.click("How commands log in");
+  await user.click("How commands authenticate");
   const [download] = await Promise.all([page.waitForEvent("download"), user.click("download ca.pem", "link")]);
   const pem = (path) => readFileSync(path, "utf8");
   assert.equal(pem(await download.path()), pem(`${node.directory}/data/security/ca.pem`));

@@ -12,24 +12,24 @@ scenario("a rule that denies nothing needs a confirmation, and a removal keeps s
     user.expected.push("409");
     node.shell("klamm acl allow bob read '*-pii' && klamm acl deny bob read '*-pii' --from 10.0.0.1 --yes");
     await user.open("acls", node.url);
-    await user.click("Add rule");
+    await user.click("Add ACL");
     await user.field("User").fill("bob");
     await user.field("Permission").selectOption("DENY");
     await user.field("Name").fill("*-pii");
     await user.field("Read").check();
-    await user.confirm("Add rule");
+    await user.confirm("Add ACL");
     await user.sees("rules know only whole names");
-    await user.field("Do it all the same").check();
+    await user.field("Continue anyway").check();
     const command = () => page.getByRole("dialog").locator(".command code").textContent();
     assert.match(await command(), / --yes/);
-    await user.confirm("Add rule");
-    await user.seesColumn("Rules", "Permission", ["Allow", "Deny", "Deny"]);
+    await user.confirm("Add ACL");
+    await user.seesColumn("ACLs", "Permission", ["Allow", "Deny", "Deny"]);
 
-    await page.getByRole("button", { name: "Remove the rule" }).nth(1).click();
+    await page.getByRole("button", { name: "Remove the ACL" }).nth(1).click();
     node.shell(await command());
     await page.reload();
-    await user.seesColumn("Rules", "Permission", ["Allow", "Deny"]);
-    await user.seesColumn("Rules", "From", ["Any address", "10.0.0.1"]);
+    await user.seesColumn("ACLs", "Permission", ["Allow", "Deny"]);
+    await user.seesColumn("ACLs", "From", ["Any address", "10.0.0.1"]);
 
     const rule = { principal: "User:zoe", permission: "ALLOW", operation: "READ", host: "*", resource_type: "TOPIC" };
     const body = JSON.stringify([{ ...rule, resource_name: "pay*", pattern_type: "LITERAL" }]);
@@ -39,8 +39,8 @@ scenario("a rule that denies nothing needs a confirmation, and a removal keeps s
     });
     await page.reload();
     await user.sees("a whole name, not a prefix");
-    await page.getByRole("button", { name: "Remove the rule" }).last().click();
-    await user.sees("Remove this rule?");
+    await page.getByRole("button", { name: "Remove the ACL" }).last().click();
+    await user.sees("Remove this ACL?");
     assert.equal(await page.getByRole("dialog").locator(".command").count(), 0);
     await page.goto("about:blank");
   } finally {
@@ -56,20 +56,20 @@ scenario(
     await page.setViewportSize({ width: 400, height: 800 });
     await user.open("users", node.url);
     await page.getByRole("row", { name: /al/ }).getByRole("link", { name: "ACLs" }).click();
-    await user.seesColumn("Rules", "User", ["al", "al"]);
+    await user.seesColumn("ACLs", "User", ["al", "al"]);
     assert.doesNotMatch(node.shell(await user.command()), /alice/);
     assert.ok(await user.canSee(page.getByText("10.0.0.2")));
-    await user.click("Remove the rule: Allow al Read on topic orders from 10.0.0.2");
+    await user.click("Remove the ACL: Allow al Read on topic orders from 10.0.0.2");
     await page.getByRole("dialog").getByText("10.0.0.2", { exact: true }).waitFor();
-    await user.confirm("Remove rule");
-    await user.seesColumn("Rules", "From", ["10.0.0.1"]);
+    await user.confirm("Remove ACL");
+    await user.seesColumn("ACLs", "From", ["10.0.0.1"]);
     await page.locator("main:focus").waitFor();
 
-    await user.click("Add rule");
+    await user.click("Add ACL");
     await user.field("User").fill("alice");
     await user.field("Name").fill("orders");
     await user.field("Write").check();
-    await user.confirm("Add rule");
-    await user.sees("This rule already exists");
+    await user.confirm("Add ACL");
+    await user.sees("This ACL already exists");
   }, SETTINGS),
 );

@@ -56,18 +56,18 @@ async function administer(user, page) {
   await user.seesColumn("Users", "User", [HOSTILE]);
   await page.getByRole("navigation", { name: "Main" }).getByText("ACLs").click();
   for (const type of ["TOPIC", "SUBJECT", "GROUP"]) {
-    await user.click("Add rule");
+    await user.click("Add ACL");
     await user.field("User").fill(HOSTILE);
     await user.field("Resource").selectOption(type);
     await user.field("Name").fill("ord*");
     await user.field("Read").check();
-    await user.confirm("Add rule");
+    await user.confirm("Add ACL");
     await page.getByRole("dialog").waitFor({ state: "detached" });
   }
-  await user.seesColumn("Rules", "Resource", ["Group ord*", "Subject ord*", "Topic ord*"]);
-  await page.getByRole("button", { name: "Remove the rule" }).first().click();
-  await user.confirm("Remove rule");
-  await user.seesColumn("Rules", "Resource", ["Subject ord*", "Topic ord*"]);
+  await user.seesColumn("ACLs", "Resource", ["Group ord*", "Subject ord*", "Topic ord*"]);
+  await page.getByRole("button", { name: "Remove the ACL" }).first().click();
+  await user.confirm("Remove ACL");
+  await user.seesColumn("ACLs", "Resource", ["Subject ord*", "Topic ord*"]);
   assert.deepEqual(await page.context().cookies(), []);
 }
 
@@ -124,13 +124,13 @@ scenario("a rule for a group applies to its members, who see their groups", asyn
     user.expected.push("401", "403");
     await user.open("acls", node.url);
     await logIn(user, "admin", "secret");
-    await user.click("Add rule");
+    await user.click("Add ACL");
     await user.field("User").fill("Group:sales team");
     await user.field("Name").fill("orders");
     await user.field("Read").check();
     assert.match(await user.dialogCommand(), /allow 'Group:sales team' read/);
-    await user.confirm("Add rule");
-    await user.seesColumn("Rules", "User", ["Group:sales team"]);
+    await user.confirm("Add ACL");
+    await user.seesColumn("ACLs", "User", ["Group:sales team"]);
     await user.click("Log out");
 
     await user.click("Token");

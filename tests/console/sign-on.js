@@ -132,7 +132,7 @@ signOn("a link to a message survives the login, and the user has the rights of 2
   await user.open("topics", url);
   // The provider's admin is not the super user.
   await user.seesColumn("Topics", "Name", ["payments-eu"]);
-  await user.click("How commands log in");
+  await user.click("How commands authenticate");
   assert.match(await user.dialogCommand(), /^klamm login .*--profile work/);
   const lasting = JSON.stringify((await user.page.context().storageState({ indexedDB: true })).origins);
   const { id_token, refresh_token } = steps.at(-1);

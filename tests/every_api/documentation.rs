@@ -39,7 +39,7 @@ These rules apply to all APIs:
 - **Quotas.** Clients above a quota get `throttle_time_ms`, and klamm handles their next request
   after that time (KIP-219).
 - **Authorization.** With `authorizer.class.name=StandardAuthorizer`, every API needs the same
-  rights as in Kafka, with the same errors. Without it, every client may do everything, and responses
+  permissions as in Kafka, with the same errors. Without it, every client may do everything, and responses
   list all operations as authorized.
 ";
 
@@ -51,19 +51,19 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "Fetch",
-        "A broker that has lost the other nodes answers NOT_LEADER_OR_FOLLOWER to fetches that have waited in vain. Its next Metadata response on that connection lists only the other brokers.",
+        "A broker that has lost contact with the other nodes answers NOT_LEADER_OR_FOLLOWER to fetches that have waited without getting records. Its next Metadata response on that connection lists only the other brokers.",
     ),
     (
         "Metadata",
-        "When a request creates a topic, klamm responds when the topic is usable. Kafka responds with UNKNOWN_TOPIC_OR_PARTITION first. When a broker is killed, requests that name topics wait up to 500 ms for the new leaders. While no broker is alive, the response lists the fenced ones.",
+        "When a request creates a topic, klamm responds when the topic is usable. Kafka responds with UNKNOWN_TOPIC_OR_PARTITION first. When a broker is killed, requests for specific topics wait up to 500 ms for the new leaders. While no broker is alive, the response lists the fenced ones.",
     ),
     (
         "FindCoordinator",
-        "A broker that has lost the other nodes closes the connection instead of naming itself again.",
+        "A broker that has lost contact with the other nodes closes the connection instead of returning itself as the coordinator again.",
     ),
     (
         "DescribeConfigs",
-        "If a broker config in another unit sets a topic config, it is named as the source; Kafka says DEFAULT_CONFIG. A resource that is requested twice is returned once. Loggers (BROKER_LOGGER) have the names of klamm's modules.",
+        "If a broker config in another unit sets a topic config, klamm reports it as the source; Kafka reports DEFAULT_CONFIG. A resource that is requested twice is returned once. Loggers (BROKER_LOGGER) have the names of klamm's modules.",
     ),
     (
         "AlterConfigs",
@@ -111,7 +111,7 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "AlterPartitionReassignments",
-        "A new request for a partition that is still being moved replaces only the target: a cancellation restores the replicas from before the first request. Kafka's controller also keeps replicas of the first target. klamm rejects a partition that is listed twice with INVALID_REQUEST.",
+        "A new request for a partition that is still being reassigned replaces only the target: a cancellation restores the replicas from before the first request. Kafka's controller also keeps replicas of the first target. klamm rejects a partition that is listed twice with INVALID_REQUEST.",
     ),
     (
         "ConsumerGroupHeartbeat",
@@ -139,7 +139,7 @@ const NOTES: &[(&str, &str)] = &[
     ),
     (
         "RemoveRaftVoter",
-        "Another node may get the vote. A change that would leave no live majority is refused.",
+        "Another node may become a voter instead. klamm rejects a change after which no majority of the voters would be running.",
     ),
     (
         "DescribeQuorum",

@@ -100,7 +100,7 @@ fn no_forwarded_write_fails_while_tokens_and_sessions_expire() {
     );
     let warnings = target.warnings(&format!("{create} librdkafka"));
     assert!(
-        warnings.contains("write to the source with the link's login"),
+        warnings.contains("write to the source with the link's credentials"),
         "{warnings}"
     );
     let enough = tokens.load(Relaxed) + 4;

@@ -134,5 +134,5 @@ fn an_id_with_the_same_schema_in_both_registries_is_no_conflict() {
     );
     target
         .at
-        .fails(1, &create, &["has the schemas of this cluster"]);
+        .fails(1, &create, &["stores the schemas of this cluster"]);
 }

@@ -204,7 +204,7 @@ async fn new_certificates_apply_to_new_connections_only() {
     fs::copy(other.path("broker"), certificates.path("broker")).unwrap();
     broker.wait_until_it_says("new connections use the changed certificates");
     let error = connect(broker.address(), &client).await.err().unwrap();
-    assert!(error.to_string().contains("unknown authority"), "{error}");
+    assert!(error.to_string().contains("unknown CA"), "{error}");
     connect(broker.address(), &other.client(None))
         .await
         .unwrap();

@@ -7,7 +7,7 @@ use crate::metadata::{MetadataImage, TopicImage};
 pub const AUDIT: &str = "__audit";
 
 /// Why a change of the topic is refused.
-pub const UNCHANGEABLE: &str = "Topic __audit is the audit log, which no client can change or delete. The config audit.retention.ms of the nodes limits it.";
+pub const UNCHANGEABLE: &str = "Topic __audit is the audit log, which no client can change or delete. The broker config audit.retention.ms sets its retention.";
 
 /// The tagged field of a topic in CreateTopics with which a node asks for this topic. Nodes remove it from the
 /// requests of clients.

@@ -65,7 +65,7 @@ impl BucketUrl {
             }
             "file" => Err("the path must be absolute, as in file:///mnt/backup/klamm".into()),
             "http" | "https" => Err(format!(
-                "{}; the address of the store belongs into rsm.config.endpoint",
+                "{}; set the address of the object store in rsm.config.endpoint",
                 expected()
             )),
             _ => Err(expected()),
@@ -85,11 +85,11 @@ impl BucketUrl {
             !matches!(name, "" | "." | "..") && name.chars().all(is_plain)
         };
         if provider == Provider::Azure && (!is_name(bucket) || bucket.contains('.')) {
-            return Err("az:// must be followed by the name of a container; the storage account belongs into rsm.config.azure.account.name".into());
+            return Err("az:// must be followed by the name of a container; set the storage account in rsm.config.azure.account.name".into());
         }
         if !is_name(bucket) {
             return Err(format!(
-                "{}:// must be followed by the name of a bucket; the address of the store belongs into rsm.config.endpoint",
+                "{}:// must be followed by the name of a bucket; set the address of the object store in rsm.config.endpoint",
                 provider.scheme()
             ));
         }

@@ -71,12 +71,12 @@ numbers only.
 All errors are reported together:
 
 ```text
-error: unknown key `log.retention.hour`
+error: unknown config `log.retention.hour`
   --> klamm.toml:12:1
    |
 12 | log.retention.hour = 24
    | ^^^^^^^^^^^^^^^^^^
-   = help: the nearest key is `log.retention.hours`
+   = help: the closest match is `log.retention.hours`
 ```
 
 ## Values from files and variables
@@ -100,8 +100,8 @@ configs marked *cluster-wide* can be set for one broker or for all (the broker w
 and those marked *per-broker* for one broker only.
 Changes take effect at once. `append` and `subtract` work on lists.
 
-klamm applies a request completely or rejects it completely. For an unknown config, it names the
-nearest known one.
+klamm applies a request completely or rejects it completely. For an unknown config, it suggests the
+closest match.
 
 ## Coming from Kafka
 

@@ -73,9 +73,9 @@ fn usable(overrides: &Overrides, problems: &mut Vec<Problem>) -> Layer {
     let mut usable = Layer::new();
     for (name, text) in overrides {
         let refused = match BROKER.find(name) {
-            None => Some("there is no such key".to_owned()),
+            None => Some("there is no such config".to_owned()),
             Some(key) if key.update == Update::ReadOnly => {
-                Some("the key cannot be changed while the broker runs".to_owned())
+                Some("the config cannot be changed while the node runs".to_owned())
             }
             Some(_) if placeholder::is_in(text) => Some(placeholder::NOT_DYNAMIC.to_owned()),
             Some(key) => match key.check(text) {

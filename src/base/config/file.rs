@@ -33,8 +33,7 @@ pub(super) fn read(
     let (table, errors) = DeTable::parse_recoverable(&file.text);
     for error in &errors {
         let problem = Problem::new(error.message(), error.span().map(place));
-        const QUOTE: &str =
-            "a key that is the beginning of another key must be quoted, like \"max.connections\"";
+        const QUOTE: &str = "a config name that is a prefix of another one must be quoted, like \"max.connections\"";
         problems.push(match error.message() {
             "duplicate key" => problem.with_help(QUOTE).with_help(
                 "a table that dotted keys have created cannot be opened again in brackets",
@@ -91,33 +90,33 @@ pub(super) fn read(
 pub(super) fn unknown(name: &str, place: Place) -> Problem {
     if let Some((unsupported::NOT_IMPORTED, key)) = name.split_once('.') {
         let message =
-            format!("`klamm config import` could not take over {key}, which restricts clients");
+            format!("`klamm config import` could not import {key}, which restricts clients");
         return Problem::new(message, Some(place)).with_help(
             "set the restriction in another way, or decide to do without it; then delete this line",
         );
     }
-    let problem = Problem::new(format!("unknown key `{name}`"), Some(place));
+    let problem = Problem::new(format!("unknown config `{name}`"), Some(place));
     if let Some(why) = unsupported::why_absent(name) {
         return problem.with_help(why);
     }
     let of_topics = TOPIC.find(name).and_then(|key| key.synonyms.first());
     if let Some(broker) = of_topics {
         return problem.with_help(format!(
-            "it is a topic key; the key for the default of all topics is `{}`",
+            "this is a topic config; the broker config that sets its default is `{}`",
             broker.name
         ));
     }
     let mut tails = name.match_indices('.').map(|(dot, _)| &name[dot + 1..]);
     if let Some(key) = tails.find_map(|tail| BROKER.find(tail)) {
         let help = format!(
-            "`{}` is a key, but here it belongs to the table above it; move it before the first table",
+            "`{}` is a config, but here it belongs to the table above it; move it before the first table",
             key.name
         );
         return problem.with_help(help);
     }
     match BROKER.nearest(name) {
-        Some(nearest) => problem.with_help(format!("the nearest key is `{nearest}`")),
-        None => problem.with_help("docs/configuration.md lists all keys"),
+        Some(nearest) => problem.with_help(format!("the closest match is `{nearest}`")),
+        None => problem.with_help("docs/configuration.md lists all configs"),
     }
 }
 

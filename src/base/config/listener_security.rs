@@ -174,7 +174,7 @@ mod tests {
             ),
             (
                 "listener.name.sasl_ssl.num.partitions=1",
-                "unknown key `listener.name.sasl_ssl.num.partitions`",
+                "unknown config `listener.name.sasl_ssl.num.partitions`",
             ),
             (
                 "listener.name.sasl_ssl.plain.ssl.client.auth=none",

@@ -10,15 +10,15 @@ pub const NOT_IMPORTED: &str = "not-imported";
 
 const PROVIDERS: &str =
     "klamm always has the providers file, directory and env, as in ${file:PATH:KEY}, and no others";
-const NO_LOGIN: &str = "nodes prove that they know the cluster secret, without SASL";
+const NO_LOGIN: &str = "nodes authenticate each other with the cluster secret, not with SASL";
 const NO_TOKENS: &str = "only clients request tokens";
 const PLUGIN: &str = "klamm loads no Java classes";
 const TIERED: &str = "klamm has tiered storage built in, and needs only remote.log.storage.url";
-const ASSIGNED_BY_SIZE: &str = "klamm assigns a group as soon as it changes; one with more than 64 members at most once a second";
+const ASSIGNED_BY_SIZE: &str = "klamm computes the assignment as soon as a group changes, but at most once a second for groups with more than 64 members";
 const NO_LINGER: &str = "klamm writes pending records together and does not wait for more";
-const QUORUM: &str = "the quorum has only the keys controller.quorum.fetch.timeout.ms, controller.quorum.election.timeout.ms and controller.quorum.request.timeout.ms";
+const QUORUM: &str = "the quorum has only the configs controller.quorum.fetch.timeout.ms, controller.quorum.election.timeout.ms and controller.quorum.request.timeout.ms";
 const SEEDS: &str = "use controller.quorum.bootstrap.servers with the addresses only, for example n1:9092,n2:9092,n3:9092";
-const JOINING: &str = "a klamm node with an empty data directory always joins: controller.quorum.bootstrap.servers, or --join";
+const JOINING: &str = "a klamm node with an empty data directory always joins the cluster in controller.quorum.bootstrap.servers or --join";
 const METADATA_LOG: &str = "klamm keeps its metadata in log.dirs and deletes old entries itself";
 const ZOOKEEPER: &str = "there is no ZooKeeper; metadata lives in klamm itself";
 const DROPPED: &str = "Kafka 4 has removed it, too";
@@ -67,10 +67,10 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("delete.records.purgatory.purge.interval.requests", PURGATORY),
     ("early.start.listeners", ONE_LISTENER),
     ("fetch.purgatory.purge.interval.requests", PURGATORY),
-    ("follower.fetch.last.tiered.offset.enable", "a new replica never copies records that may leave the disks"),
+    ("follower.fetch.last.tiered.offset.enable", "a new replica never copies records that are past their local retention"),
     ("group.consumer.assignment.interval.ms", ASSIGNED_BY_SIZE),
     ("group.consumer.assignor.offload.enable", ASSIGNED_BY_SIZE),
-    ("group.consumer.assignors", "klamm has the assignors uniform, the default, and range"),
+    ("group.consumer.assignors", "klamm has two assignors: uniform (the default) and range"),
     ("group.consumer.max.assignment.interval.ms", ASSIGNED_BY_SIZE),
     ("group.consumer.min.assignment.interval.ms", ASSIGNED_BY_SIZE),
     ("group.consumer.regex.refresh.interval.ms", "klamm looks for matching topics whenever topics change"),
@@ -96,8 +96,8 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("host.name", DROPPED),
     ("inter.broker.protocol.version", DROPPED),
     ("kafka.metrics.", REPORTERS),
-    ("leader.imbalance.per.broker.percentage", "klamm gives every lead back: leader.imbalance.check.interval.seconds"),
-    ("listener.name.", "only keys of TLS and SASL can be set for one listener, and only in the configuration of the node"),
+    ("leader.imbalance.per.broker.percentage", "klamm returns every partition to its preferred leader, at the interval leader.imbalance.check.interval.seconds"),
+    ("listener.name.", "only TLS and SASL configs can be set for one listener, and only in the configuration of the node"),
     ("log.cleaner.io.buffer.load.factor", CHOICE),
     ("log.cleaner.io.buffer.size", BUFFER),
     ("log.dir.failure.timeout.ms", CHOICE),
@@ -125,7 +125,7 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("producer.purgatory.purge.interval.requests", PURGATORY),
     ("queued.max.requests", "klamm limits requests by their size: queued.max.request.bytes"),
     ("remote.fetch.max.wait.ms", "a download continues after its fetch has been answered"),
-    ("remote.list.offsets.request.timeout.ms", "a search in the bucket has the timeout of its request, or 30 seconds"),
+    ("remote.list.offsets.request.timeout.ms", "an offset lookup in the bucket has the timeout of its request, or 30 seconds"),
     ("remote.log.index.", "remote.log.cache.bytes limits all memory for reads from the bucket"),
     ("remote.log.manager.", TIERED),
     ("remote.log.metadata.", TIERED),
@@ -138,7 +138,7 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("rlmm.config.", TIERED),
     ("sasl.client.callback.handler.class", PLUGIN),
     ("sasl.kerberos.", "klamm does not support GSSAPI (Kerberos)"),
-    ("sasl.login.", "only clients log in; nodes prove that they know the cluster secret"),
+    ("sasl.login.", "only clients use SASL; nodes authenticate each other with the cluster secret"),
     ("sasl.mechanism.controller.protocol", NO_LOGIN),
     ("sasl.mechanism.inter.broker.protocol", NO_LOGIN),
     ("sasl.oauthbearer.allow.unverified.audience", "klamm always checks the claim aud: set sasl.oauthbearer.expected.audience"),
@@ -164,7 +164,7 @@ pub(super) const ABSENT: &[(&str, &str)] = &[
     ("socket.connection.setup.timeout.", NODE_TIMEOUT),
     ("ssl.allow.", "klamm accepts any new certificate that the files contain"),
     ("ssl.cipher.suites", "klamm offers only cipher suites that are considered safe"),
-    ("ssl.endpoint.identification.algorithm", "nodes prove that they know the cluster secret, and need no names in certificates"),
+    ("ssl.endpoint.identification.algorithm", "nodes authenticate each other with the cluster secret, and do not verify host names in certificates"),
     ("ssl.engine.factory.class", PLUGIN),
     ("ssl.keymanager.algorithm", PLUGIN),
     ("ssl.protocol", "use ssl.enabled.protocols"),

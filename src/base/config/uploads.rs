@@ -127,7 +127,7 @@ pub fn refusal(
         before.has_shorter_local_retention() || before.is_copy_disabled || after.is_copy_disabled;
     if has_released && after.drops_uploads && !before.drops_uploads && !is_chosen {
         return Some(
-            "Some records of this topic are only in the bucket, and this change would delete them. The nodes are downloading them: check `klamm cluster status`, and try again later. A restored cluster must first run `klamm backup take-over`. To give these records up, also set remote.log.copy.disable=true.",
+            "Some records of this topic are only in the bucket, and this change would delete them. The nodes are downloading them: check `klamm cluster status`, and try again later. A restored cluster must first run `klamm backup take-over`. To discard these records, also set remote.log.copy.disable=true.",
         );
     }
     (has_released && after.cleanup_compact && !before.cleanup_compact).then_some(

@@ -11,19 +11,19 @@ metrics! {
     /// Clients of listeners with SASL. Other listeners always have 0.
     area "Authentication";
 
-    /// Clients that authenticated themselves on a new connection.
+    /// Successful authentications on new connections.
     pub SUCCESSFUL = counter "kafka_server_socket_server_metrics_successful_authentication" ["listener"];
 
     /// Connections that were closed because the authentication failed.
     pub FAILED = counter "kafka_server_socket_server_metrics_failed_authentication" ["listener"];
 
-    /// Clients that authenticated themselves again on the same connection.
+    /// Successful re-authentications on existing connections.
     pub SUCCESSFUL_AGAIN = counter "kafka_server_socket_server_metrics_successful_reauthentication" ["listener"];
 
-    /// Connections that were closed because a further authentication failed.
+    /// Connections that were closed because a re-authentication failed.
     pub FAILED_AGAIN = counter "kafka_server_socket_server_metrics_failed_reauthentication" ["listener"];
 
-    /// Connections that were closed because the client did not authenticate itself again in time.
+    /// Connections that were closed because the client did not re-authenticate in time.
     pub EXPIRED = counter "kafka_server_socket_server_metrics_expired_connections_killed_count" ["listener"];
 }
 

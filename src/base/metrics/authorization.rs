@@ -6,8 +6,8 @@ use super::def::metrics;
 use super::samples::Samples;
 
 metrics! {
-    /// Decisions about access control lists. The log of the broker names the client, the operation
-    /// and the rule of each denial.
+    /// Decisions of the authorizer. For each denied operation, the node logs the client, the operation and the
+    /// ACL.
     area "Authorization";
 
     /// Operations that clients were not allowed to do, by type of resource.

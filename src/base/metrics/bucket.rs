@@ -20,21 +20,21 @@ metrics! {
     pub BAD_OBJECTS = gauge "klamm_bucket_bad_objects" [];
     /// Memory for reads from the bucket, with downloads and unsent responses.
     pub CACHE = gauge "klamm_bucket_cache_bytes" [];
-    /// Requests to the store: put, get, list or delete.
+    /// Requests to the object store: put, get, list or delete.
     pub REQUESTS = counter "klamm_bucket_requests" ["request"];
     /// Bytes of uploaded records.
     pub SIZE = gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" ["topic"];
     /// Bytes of records that wait for their upload.
     pub LAG = gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" ["topic"];
-    /// Bytes written to the store.
+    /// Bytes written to the object store.
     pub COPIED = counter "kafka_server_brokertopicmetrics_remotecopybytes" [];
-    /// Failed writes to the store.
+    /// Failed writes to the object store.
     pub COPY_ERRORS = counter "kafka_server_brokertopicmetrics_remotecopyerrors" [];
-    /// Bytes read from the store.
+    /// Bytes read from the object store.
     pub FETCHED = counter "kafka_server_brokertopicmetrics_remotefetchbytes" [];
-    /// Failed reads and listings of the store.
+    /// Failed reads and listings of the object store.
     pub FETCH_ERRORS = counter "kafka_server_brokertopicmetrics_remotefetcherrors" [];
-    /// Failed deletions in the store.
+    /// Failed deletions in the object store.
     pub DELETE_ERRORS = counter "kafka_server_brokertopicmetrics_remotedeleteerrors" [];
 }
 

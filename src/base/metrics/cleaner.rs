@@ -25,14 +25,14 @@ metrics! {
     /// Longest delay of a compaction beyond `max.compaction.lag.ms`, in seconds.
     pub MAX_COMPACTION_DELAY = gauge "kafka_log_logcleaner_max_compaction_delay_secs" [];
 
-    /// Bytes written as a percentage of bytes read, last compaction of each thread.
+    /// Bytes written as a percentage of bytes read, in the last compaction of each thread.
     pub RECOPY = gauge "kafka_log_logcleaner_cleaner_recopy_percent" [];
 
-    /// Seconds of the last compaction, of the slowest thread.
+    /// Duration in seconds of the last compaction of the slowest thread.
     pub MAX_CLEAN_TIME = gauge "kafka_log_logcleaner_max_clean_time_secs" [];
 
-    /// Used share of the dedupe buffer in the last compaction, of the thread with the largest share,
-    /// in percent.
+    /// Utilization of the dedupe buffer in the last compaction, in percent. The highest value of all threads is
+    /// reported.
     pub MAX_BUFFER_UTILIZATION = gauge "kafka_log_logcleaner_max_buffer_utilization_percent" [];
 
     /// Cleaner threads that have failed.

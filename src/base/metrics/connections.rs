@@ -10,7 +10,7 @@ use super::samples::Samples;
 
 metrics! {
     /// Connections of clients and brokers, without those of the HTTP listener.
-    area "Connections and memory of requests";
+    area "Connections and request memory";
 
     /// Open connections.
     pub CONNECTIONS = gauge "kafka_server_socket_server_metrics_connection_count" ["listener"];

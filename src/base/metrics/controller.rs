@@ -37,7 +37,7 @@ metrics! {
     /// Times that this node, as the active controller, gave a partition another leader.
     pub ELECTIONS = counter "klamm_controller_leader_elections" [];
 
-    /// The elections among them of a replica that may lack records.
+    /// Unclean leader elections by this node: the new leader may lack records.
     pub UNCLEAN_ELECTIONS = counter "kafka_controller_controllerstats_uncleanleaderelections" [];
 
     /// Times that this node, as the active controller, fenced a broker. Causes: `ended` (its process

@@ -11,8 +11,8 @@ metrics! {
 
     /// Records that the source has and the mirror lacks, as far as this node knows.
     pub LAG = gauge "klamm_link_lag_records" ["link", "topic"];
-    /// How much older the oldest partition is than its source. It also grows while the source does not
-    /// answer.
+    /// Time by which the slowest mirror partition is behind its source. The value also grows while the source
+    /// does not answer.
     pub LAG_SECONDS = gauge "klamm_link_lag_seconds" ["link", "topic"];
     /// Partitions that need an operator before copying continues. `klamm link status` says why.
     pub STOPPED = gauge "klamm_link_stopped_partitions" ["link"];

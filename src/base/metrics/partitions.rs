@@ -23,24 +23,23 @@ metrics! {
     /// Partitions that this broker leads.
     pub LEADERS = gauge "kafka_server_replicamanager_leadercount" [];
 
-    /// Led partitions with fewer in-sync replicas than their replication factor. Replicas that a
+    /// Partitions led by this broker with fewer in-sync replicas than their replication factor. Replicas that a
     /// reassignment adds do not raise that factor.
     pub UNDER_REPLICATED = gauge "kafka_server_replicamanager_underreplicatedpartitions" [];
 
-    /// Led partitions with fewer in-sync replicas than `min.insync.replicas`. They reject
+    /// Partitions led by this broker with fewer in-sync replicas than `min.insync.replicas`. They reject
     /// `acks=all`.
     pub UNDER_MIN_ISR = gauge "kafka_server_replicamanager_underminisrpartitioncount" [];
 
-    /// Led partitions with exactly `min.insync.replicas` in-sync replicas. After one more failure
-    /// they reject `acks=all`.
+    /// Partitions led by this broker with exactly `min.insync.replicas` in-sync replicas. After one more
+    /// failure they reject `acks=all`.
     pub AT_MIN_ISR = gauge "kafka_server_replicamanager_atminisrpartitioncount" [];
 
     /// Replicas whose log directory has failed, whose log cannot be opened, or whose write hangs for over a second.
     pub OFFLINE_REPLICAS = gauge "kafka_server_replicamanager_offlinereplicacount" [];
 
-    /// Led partitions with a transaction that is open for five minutes longer than any producer can
-    /// request. Consumers at `read_committed` wait for it. `klamm transaction find-hanging` names
-    /// it.
+    /// Partitions led by this broker with a transaction that is open for five minutes longer than any producer
+    /// can request. Consumers at `read_committed` wait for it. `klamm transaction find-hanging` lists it.
     pub LATE_TRANSACTIONS = gauge "kafka_server_replicamanager_partitionswithlatetransactionscount" [];
 
     /// 1 for a partition that is under-replicated. Only its leader exports this and the next four.

@@ -20,7 +20,7 @@ metrics! {
     /// Always 1. The label has the version.
     pub BUILD_INFO = gauge "klamm_build_info" ["version"];
 
-    /// Processor time of the process in seconds, user and system.
+    /// CPU time of the process in seconds, user and system.
     pub CPU = counter "process_cpu_seconds" [];
 
     /// Start time of the process, in seconds since 1970.
@@ -51,7 +51,8 @@ metrics! {
     /// Idle share of the request threads since the previous scrape, from 0 to 1.
     pub IDLE = gauge "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent" [];
 
-    /// The same, because the request threads also serve the network.
+    /// Idle share of the network threads, from 0 to 1. It equals that of the request threads, because they also
+    /// serve the network.
     pub NETWORK_IDLE = gauge "kafka_network_socketserver_networkprocessoravgidle_percent" [];
 
     /// Bytes that the process has read from disks since its start, without hits in the page cache.

@@ -26,10 +26,10 @@ metrics! {
     /// End of this node's metadata log.
     pub LOG_END = gauge "kafka_server_raftmetrics_log_end_offset" [];
 
-    /// Members of the quorum with a vote.
+    /// Voters of the metadata quorum.
     pub VOTERS = gauge "kafka_server_raftmetrics_number_of_voters" [];
 
-    /// Members of the quorum without a vote.
+    /// Observers of the metadata quorum: members that do not vote.
     pub OBSERVERS = gauge "kafka_server_raftmetrics_number_of_observers" [];
 
     /// Last offset of the metadata log that this broker has applied.

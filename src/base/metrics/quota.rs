@@ -6,9 +6,10 @@ use super::def::{Metric, metrics};
 use super::samples::Samples;
 
 metrics! {
-    /// Series with labels exist only for clients that were throttled in the last minute. A quota of a
-    /// user has no client id, and a quota of a client id no user. Series without labels are averages
-    /// over these clients. A secured node has no series with a user, because `/metrics` needs no authentication.
+    /// Series with labels exist only for clients that were throttled in the last minute. The series of a user
+    /// quota has no client id, and the series of a client id quota has no user. Series without labels are
+    /// averages over these clients. A secured node has no series with a user, because `/metrics` needs no
+    /// authentication.
     area "Quotas";
 
     /// Average throttle time in milliseconds of clients above their quota of produced bytes.

@@ -7,12 +7,12 @@ use super::samples::Samples;
 
 metrics! {
     /// In-sync replicas, waiting requests and fetch sessions (KIP-227).
-    area "Replication and waiting";
+    area "Replication and waiting requests";
 
-    /// Times that a replica of a led partition fell out of sync.
+    /// Times that a replica of a partition led by this broker fell out of sync.
     pub ISR_SHRINKS = counter "kafka_server_replicamanager_isrshrinks" [];
 
-    /// Times that a replica of a led partition came back in sync.
+    /// Times that a replica of a partition led by this broker came back in sync.
     pub ISR_EXPANDS = counter "kafka_server_replicamanager_isrexpands" [];
 
     /// Bytes of batches copied from the leaders of followed partitions.
@@ -36,7 +36,7 @@ metrics! {
     /// Largest number of committed records that a followed partition has not copied yet.
     pub MAX_LAG = gauge "kafka_server_replicafetchermanager_maxlag" [];
 
-    /// Led partitions that cannot append, or whose records have waited for twice
+    /// Partitions led by this broker that cannot append, or whose records have waited for twice
     /// `broker.session.timeout.ms` without a commit.
     pub STALLED_PARTITIONS = gauge "klamm_stalled_partitions" [];
 

@@ -9,26 +9,29 @@ use crate::lag::HeldRecords;
 use crate::unaccepted::{Reason, Totals};
 
 metrics! {
-    /// The coordinator of a group has its lag, its unaccepted records and those that wait for a time or a key, also
-    /// while no worker runs. The leaders of the partitions have its other series, which end about a minute after its last fetch.
+    /// The coordinator of a share group exports the group's lag, its unaccepted records, and the records that
+    /// wait for their delivery time or their key. It does so even while no worker runs. The partition leaders
+    /// export the other series, which disappear about a minute after the group's last fetch.
     area "Share groups";
 
     /// Share consumers that fetch from this broker.
     pub SESSIONS = gauge "kafka_server_sharesessioncache_sharesessionscount" [];
     /// Records that a group has not completed yet, without the scheduled ones.
     pub LAG = gauge "klamm_sharegroup_lag" ["group", "topic"];
-    /// Those of them that were delivered at least once.
+    /// Incomplete records that were delivered at least once.
     pub IN_FLIGHT = gauge "klamm_sharegroup_in_flight" ["group", "topic"];
-    /// Those of them that wait for an earlier record of their key.
+    /// Incomplete records that wait for an earlier record with the same key.
     pub WAITING = gauge "klamm_sharegroup_waiting_for_key" ["group", "topic"];
-    /// Offset of the record for which most others of a partition wait. There is no series while none waits.
+    /// Offset of the record that blocks the most other records of its partition. There is no series while no
+    /// record is blocked.
     pub BLOCKING = gauge "klamm_sharegroup_blocking_offset" ["group", "topic", "partition"];
     /// Records whose delivery time has not come.
     pub SCHEDULED = gauge "klamm_sharegroup_scheduled" ["group", "topic"];
     /// Records that have ended without being accepted: `delivery_limit`, `rejected`, `skipped`, `deleted` or
     /// `compacted`. The counts are stored with the group, and begin at 0 when its offsets are reset.
     pub UNACCEPTED = counter "klamm_sharegroup_unaccepted_records" ["group", "topic", "reason"];
-    /// The deleted and compacted ones in topics with delays, since the start of their leader.
+    /// Records of topics with `delivery.delay.max.ms` that were deleted or compacted before they were accepted.
+    /// The count begins at 0 when the node starts.
     pub LOST_SCHEDULED = counter "klamm_sharegroup_lost_scheduled_records" [];
     /// Records that wait for their dead letter. If this stays above 0, the log says why.
     pub ARCHIVING = gauge "klamm_sharegroup_waiting_dead_letters" ["group", "topic"];

@@ -13,8 +13,8 @@ use super::def::metrics;
 use super::samples::{Label, Samples};
 
 metrics! {
-    /// One series per topic on this broker, and one without the label `topic`: the sum over all
-    /// topics, including deleted ones. Add only one kind: `sum(… {topic!=""})` or `{topic=""}`.
+    /// One series per topic on this broker, and one without the label `topic`: the sum over all topics,
+    /// including deleted ones. To avoid counting twice, select either `sum(… {topic!=""})` or `{topic=""}`.
     area "Topics";
 
     /// Records appended by producers.

@@ -16,7 +16,7 @@ use klamm_network::security::Principal;
 use klamm_network::security::sasl::Identity;
 
 /// For a client whose change `audit.required` forbids.
-pub const UNRECORDED: &str = "The audit log cannot record this change, and audit.required is set. `klamm cluster status` names the cause.";
+pub const UNRECORDED: &str = "The audit log cannot record this change, and audit.required is set. `klamm cluster status` shows the cause.";
 
 /// The operation for the topics that a request needs, and the broker creates.
 pub(super) const CREATED_AUTOMATICALLY: &str = "CreateTopicsAutomatically";

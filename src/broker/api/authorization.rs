@@ -126,8 +126,8 @@ impl Session {
     /// The end of an error for a right that the client lacks.
     pub fn remedy(&self, operation: AclOperation, kind: AclResourceType, name: &str) -> String {
         match self.denying_rule(operation, kind, name) {
-            Some(rule) => format!("a rule denies it: {rule}"),
-            None => "`klamm acl allow` gives it".into(),
+            Some(rule) => format!("an ACL denies it: {rule}"),
+            None => "`klamm acl allow` grants it".into(),
         }
     }
 

@@ -115,7 +115,7 @@ pub fn dispatch(
     let api = &table::APIS[row];
     let has_joined = session.broker.membership.joined.is_set();
     if has_joined && !is_member && session.has_outdated_tls() {
-        return Err("the TLS settings have changed since the handshake".into());
+        return Err("the TLS configs have changed since the handshake".into());
     }
     let serves = has_joined && !session.broker.membership.own_address.is_in_doubt();
     if !serves && api.access == Access::Clients && api.key != table::API_VERSIONS && !is_member {
@@ -201,7 +201,7 @@ fn report_unsupported(
         client += &format!(" ({} {})", software.name, software.version);
     }
     let (why, advice) = if version < api.min {
-        let advice = "upgrade the client, or remove a setting that pins its protocol version";
+        let advice = "upgrade the client, or remove the config that pins its protocol version";
         (OldVersion, advice)
     } else {
         (NewVersion, "set the client to an older protocol version")

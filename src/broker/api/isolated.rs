@@ -10,7 +10,7 @@ use crate::Broker;
 
 /// The reason for closing a connection.
 pub const ASK_ANOTHER_NODE: &str =
-    "this node has lost the other nodes, so the client must ask them";
+    "this node has lost contact with the other nodes, so the client must connect to one of them";
 
 /// What this broker has answered on one connection.
 #[derive(Default)]

@@ -8,7 +8,7 @@ use super::session::Session;
 use crate::request_memory::{RequestMemory, Reserved, UNCOUNTED};
 
 const NO_ROOM: &str =
-    "a large request has to wait, and too many others do so already (queued.max.request.bytes)";
+    "too many large requests are already waiting for request memory (queued.max.request.bytes)";
 
 /// Empty for small requests, and for those of nodes.
 pub(super) struct WaitingMemory(Option<Box<Counted>>);

@@ -38,7 +38,7 @@ const UNCOUNTED: usize = UNCOUNTED_ELEMENTS * ELEMENT_BYTES;
 /// How long a request that has queued for its memory may keep it while others queue.
 const LONGEST_TURN: Duration = Duration::from_secs(10);
 
-const TOO_SLOW: &str = "a request with many elements waited for its response while others waited for its memory (queued.max.request.bytes)";
+const TOO_SLOW: &str = "a request with many elements was waiting for its response, and held memory that other requests needed (queued.max.request.bytes)";
 
 /// Calls `handle` as soon as the memory for the work of the request is reserved.
 pub(super) fn run(

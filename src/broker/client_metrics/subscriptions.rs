@@ -62,7 +62,7 @@ impl Subscriptions {
         match Subscription::of(settings, own) {
             Ok(subscription) => drop(self.0.insert(name.clone(), subscription.into())),
             Err(error) => {
-                tracing::warn!(subscription = %name, %error, "ignoring a subscription to client metrics; correct its key `match`");
+                tracing::warn!(subscription = %name, %error, "ignoring a subscription to client metrics; correct its config `match`");
             }
         }
     }

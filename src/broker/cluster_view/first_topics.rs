@@ -61,7 +61,7 @@ fn count<T: FromStr + Default + PartialOrd>(
     match text.parse() {
         Ok(count) if count > T::default() => Ok(Some(count)),
         _ => Err(format!(
-            "{text:?} is no number of {what}; write NAME:PARTITIONS, such as orders:3"
+            "{text:?} is not a number of {what}; write NAME:PARTITIONS, such as orders:3"
         )),
     }
 }

@@ -52,7 +52,7 @@ pub(super) async fn send_all(broker: &Broker, source: &SharePartition) {
             Ok(()) => last_problem = None,
             Err(problem) => {
                 if last_problem.as_ref() != Some(&problem) {
-                    warn!(group = %source.key.group, partition = %source.log.name(), "dead letters must wait: {problem}");
+                    warn!(group = %source.key.group, partition = %source.log.name(), "cannot write dead letters yet: {problem}");
                 }
                 last_problem = Some(problem);
                 tokio::time::sleep(RETRY_AFTER).await;

@@ -127,12 +127,14 @@ fn refusal(why: NotSkipped) -> ApiError {
             "there is no job at this offset: its record was removed or aborted, or is a transaction marker"
         }
         NotSkipped::Complete => "the job has already ended",
-        NotSkipped::GivenUp => "the job is already given up, and waits for its dead letter",
+        NotSkipped::GivenUp => {
+            "the job is already being archived, and waits for its dead letter to be written"
+        }
         NotSkipped::NotReached => {
             "the group has not reached the job yet; try again when its workers have finished more of the earlier jobs"
         }
         NotSkipped::TooManyCancelled => &format!(
-            "the partition already has {CANCELLED_MAX} cancelled jobs after its oldest scheduled one; try again when that has run"
+            "the partition already has {CANCELLED_MAX} canceled jobs after its oldest scheduled one; try again when that has run"
         ),
         NotSkipped::Scanning => "the leader is still reading the partition; try again in a minute",
     };

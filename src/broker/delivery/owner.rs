@@ -121,10 +121,10 @@ impl<'a> OwnerRights<'a> {
         let how = if owner.groups.is_empty() {
             "grant it"
         } else {
-            "grant it to the user itself, and remove the denials for its groups"
+            "grant it directly to the user, and remove the deny ACLs of the user's groups"
         };
         Err(format!(
-            "{:?} has set them up, and lacks the right {} on {name}; {how}, or set {TOPIC_KEY} as another user",
+            "{:?} configured the dead-letter topic, and lacks the permission {} on {name}; {how}, or set {TOPIC_KEY} as another user",
             format!("{} from {}", owner.principal, owner.host),
             operation.name()
         ))

@@ -58,7 +58,7 @@ pub(super) fn ahead(group: &TrackedGroup, topic: &TrackedTopic, now: Mono) -> Op
         first.offset, topic.name, first.end
     );
     let advice = format!(
-        "{COMMIT_NEXT} If the consumers do that, the partition has lost records, or the offsets are those of another topic or cluster: stop the members, and use `klamm group reset-offsets`."
+        "{COMMIT_NEXT} If the consumers already do that, the partition has lost records, or the offsets are those of another topic or cluster: stop the members, and use `klamm group reset-offsets`."
     );
     let finding = Finding::new(Kind::CommitsAhead, cause, advice);
     let severity = Severity::note_if(group.habits.is_abandoned(now));

@@ -132,7 +132,7 @@ impl Broker {
             group = finding.group,
             transactional_id = finding.transactional_id,
             problem = finding.message(self.clock.wall_ms()),
-            "a client has a problem; `klamm doctor` lists all, with advice"
+            "a client has a problem; `klamm doctor` lists all problems, with advice"
         );
     }
 }

@@ -123,7 +123,7 @@ impl<'a> Backlog<'a> {
         }
         let is_held = |track: &&Track| track.is_held && track.delay(self.now) >= limit;
         if self.tracks.iter().any(is_held) {
-            let advice = "`klamm transaction list --state ongoing` shows it. If not, run `klamm transaction find-hanging`.";
+            let advice = "`klamm transaction list --state ongoing` shows the transaction. If it is not listed, run `klamm transaction find-hanging`.";
             let finding = self.finding("The group waits for an open transaction, with", advice);
             return Some(finding.named("transaction"));
         }
@@ -138,10 +138,10 @@ impl<'a> Backlog<'a> {
         };
         if self.tracks.iter().any(is_blocked) {
             let advice = format!(
-                "The jobs of one key run one at a time, so more workers do not help. Make these jobs faster, or give them finer keys or their own topic. `klamm share pending {group}` shows which jobs block others."
+                "The jobs of one key run one at a time, so more workers do not help. Make these jobs faster, or spread them over more keys, or move them to a separate topic. `klamm share pending {group}` shows which jobs block others."
             );
             let finding = self.finding(
-                "Jobs wait for earlier ones of their key, so the group is behind by",
+                "Jobs wait for earlier jobs with the same key, so the group is behind by",
                 &advice,
             );
             return Some(finding.named("key"));

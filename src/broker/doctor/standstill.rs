@@ -122,7 +122,7 @@ impl Standstill<'_> {
         };
         if self.cause == Cause::Restarts {
             let why = format!(
-                "Its consumers have started {} times without passing it.",
+                "Its consumers have started {} times without committing a later offset.",
                 track.starts
             );
             let advice = format!(
@@ -137,7 +137,7 @@ impl Standstill<'_> {
                     "It probably fails at that record: check its log. {}",
                     show(offset)
                 );
-                let why = "A member goes back to that offset again and again.";
+                let why = "A member repeatedly seeks back to that offset.";
                 return self.stuck(offset, why, &advice).named("repeats");
             }
             Reading::NotFetched => {
@@ -153,9 +153,8 @@ impl Standstill<'_> {
             .filter_map(|it| it.lag)
             .fold(0, i64::saturating_add);
         if let Some(step) = group.habits.step().filter(|step| waiting < *step) {
-            let why = format!("It seems to commit after every {step} records.");
-            let advice =
-                "If it crashes now, it gets these records again. Also commit when no records come.";
+            let why = format!("The consumer seems to commit after every {step} records.");
+            let advice = "If the consumer crashes now, it receives these records again. Commit also when no new records arrive.";
             let finding = self.stuck(track.next, &why, advice).named("counts records");
             return finding.severity(Severity::Note);
         }
@@ -164,7 +163,7 @@ impl Standstill<'_> {
             show(track.next)
         );
         if track.lag == Some(1) && track.is_committed {
-            advice += " If that is processed, the consumer has committed the offset of the last record, instead of the next one.";
+            advice += " If that record was already processed, the consumer has committed the offset of the last record instead of the next offset.";
         }
         self.stuck(track.next, "", &advice)
     }
@@ -177,7 +176,7 @@ impl Standstill<'_> {
             duration(self.time.as_millis() as i64)
         );
         let advice = format!(
-            "Commit after processing, or set enable.auto.commit=true. If the consumer does that, it hangs at its first record: offset {} of partition {}.",
+            "Commit after processing, or set enable.auto.commit=true. If the consumer already does that, it hangs at its first record: offset {} of partition {}.",
             self.track.next, self.track.partition
         );
         // Some programs keep their offsets elsewhere.
@@ -197,7 +196,7 @@ impl Standstill<'_> {
             Cause::NotFetched => (
                 NOT_FETCHED,
                 "No worker fetches the jobs.",
-                "The workers hang, or lack a right: check their logs.",
+                "The workers hang, or lack a permission: check their logs.",
             ),
             Cause::DeadLetters => (
                 "dead letters",
@@ -206,12 +205,12 @@ impl Standstill<'_> {
             ),
             Cause::Key => (
                 "key",
-                "So many jobs wait for a failed one of their key that those of other keys wait, too.",
+                "So many jobs wait behind a failed job with the same key that jobs with other keys are also blocked.",
                 "Remove the cause of the failure.",
             ),
             Cause::Locks => (
                 "locks",
-                "Failed jobs in their backoff take all of share.partition.max.record.locks.",
+                "Failed jobs that wait for a retry have reached the limit share.partition.max.record.locks.",
                 "Remove the cause of the failures.",
             ),
             _ => ("", "", "The workers may fail or hang: check their logs."),

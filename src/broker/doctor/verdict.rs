@@ -63,7 +63,7 @@ impl TrackedGroup {
             plural(skipped, "earlier record")
         );
         let advice = format!(
-            "{config} decides that. To read them, stop the members, and run `klamm group reset-offsets {} --topic {} --to-earliest --execute`.",
+            "{config} sets where a group begins. To read the skipped records, stop the members, and run `klamm group reset-offsets {} --topic {} --to-earliest --execute`.",
             argument(&self.id, "GROUP"),
             argument(&topic.name, "TOPIC")
         );

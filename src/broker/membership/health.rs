@@ -23,7 +23,7 @@ pub fn lack_of_acls(broker: &Broker) -> Option<Concern> {
     }
     Some(Concern {
         problem: "Every client may do everything, because allow.everyone.if.no.acl.found is true and the cluster has no ACLs.".into(),
-        advice: "A resource is protected from its first ACL on. `klamm acl allow --help` has examples.".into(),
+        advice: "A resource is protected as soon as it has an ACL. `klamm acl allow --help` has examples.".into(),
     })
 }
 
@@ -46,7 +46,7 @@ pub fn problems(broker: &Broker) -> Vec<(&'static str, Concern)> {
         } else if directory.is_full() {
             add(
                 "full-disk",
-                format!("The disk of node {id} is full ({path}), so its replicas take no records."),
+                format!("The disk of node {id} is full ({path}), so its replicas cannot append records."),
                 "Free space on it, or enlarge it. `klamm cluster log-dirs` shows what uses the space. Do not delete files in the log directory.".into(),
             );
         }
@@ -62,7 +62,7 @@ pub fn problems(broker: &Broker) -> Vec<(&'static str, Concern)> {
         add(
             "unopened-log",
             format!("Node {id} cannot open the logs of {names}."),
-            format!("The log of node {id} names the cause. Fix it, and restart the node."),
+            format!("The log of node {id} shows the cause. Fix it, and restart the node."),
         );
     }
     let mut failed = logs.logs();
@@ -132,7 +132,7 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
                 "Within the last day, node {id} won an unclean election or lost records that no other replica has. Acknowledged records may be lost: {}.",
                 named(losses.iter().map(at))
             ),
-            "Compare these partitions with what the producers have sent. If a disk is only not mounted, stop the node at once and mount it.".into(),
+            "Compare these partitions with what the producers have sent. If the cause is an unmounted disk, stop the node at once and mount it.".into(),
         );
     }
     let shorter = broker.replicas.shorter_logs(broker.clock.wall_ms());
@@ -140,11 +140,11 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
         add(
             SHORTER_LOG,
             format!(
-                "Within the last day, node {id} was elected after a crash, and a replica with a longer log returned later. Its further records were set aside: {}.",
+                "Within the last day, node {id} was elected after a crash, and a replica with a longer log returned later. The additional records of that replica were quarantined: {}.",
                 named(shorter.iter().map(at))
             ),
             format!(
-                "They were acknowledged only if the files of node {id} have lost records, or with acks=1. Compare them with what the producers have sent."
+                "These records were acknowledged only if they were written with acks=1, or if the files of node {id} have lost records. Compare them with what the producers have sent."
             ),
         );
     }
@@ -174,7 +174,7 @@ pub fn events(broker: &Broker) -> Vec<(&'static str, Concern)> {
         let hours = (first.expires - broker.clock.wall_ms()).max(0) / 3_600_000;
         add(
             kind,
-            format!("Node {id} has set aside {which}: {all}."),
+            format!("Node {id} has quarantined {which}: {all}."),
             format!(
                 "{meaning}On that node, `klamm dump {} --print-data-log` prints the first of them. They are deleted in {hours} h, or earlier if the disk becomes full.",
                 first.path.display()

@@ -134,7 +134,7 @@ fn report_uncopied(broker: &Broker) -> bool {
             partition = %it.partition,
             first_offset = it.offsets.start,
             last_offset = it.offsets.end - 1,
-            "no successor has confirmed these records, and some may be acknowledged with acks=1. They are lost if another node leads; this node then sets them aside at its next start"
+            "no follower has confirmed these records, and some may have been acknowledged with acks=1. They are lost if another node becomes leader; this node then quarantines them at its next start"
         );
     }
     let message = format!(

@@ -165,7 +165,7 @@ fn why_rejected(code: ErrorCode) -> &'static str {
             "this release does not support the feature levels of the cluster, which `klamm cluster features` shows. If klamm.version is below 4, a node of release 0.5 or earlier is still registered. Start this node with release 0.6, and upgrade or remove that node first. Or stop all nodes, and start them with the new binary"
         }
         ErrorCode::InvalidReplicaAssignment => {
-            "this node has process.roles=controller, but still has replicas. Start it without that key, and move its replicas to other nodes first"
+            "this node has process.roles=controller, but still has replicas. Start it without that config, and move its replicas to other nodes first"
         }
         _ => "the controller rejected the registration of this broker",
     }

@@ -131,7 +131,7 @@ async fn share_after(broker: &Arc<Broker>, delay: Duration) {
         }
         match share(broker).await {
             Ok(()) => return broker.catch_up().await,
-            Err(error) => warn!(%error, "cannot give new nodes their share; retrying"),
+            Err(error) => warn!(%error, "cannot reassign partitions to new nodes; retrying"),
         }
         sleep(RETRY_AFTER).await;
     }
@@ -153,7 +153,7 @@ async fn share(broker: &Arc<Broker>) -> Result<(), String> {
         if room.optional == 0 && image.balance().state().newcomers.contains(&id) {
             warn!(
                 node = id,
-                "a new node gets no share, because its disk is nearly full"
+                "no partitions are reassigned to a new node, because its disk is nearly full"
             );
         }
         rooms.insert(id, room.optional);
@@ -162,10 +162,7 @@ async fn share(broker: &Arc<Broker>) -> Result<(), String> {
     let planning = blocking(move || share_requests(&image, &sizes, &rooms));
     let requests = planning.await;
     let moves: usize = requests.iter().map(|it| it.moves.len()).sum();
-    info!(
-        ?nodes,
-        moves, "giving new nodes their share of the partitions"
-    );
+    info!(?nodes, moves, "reassigning partitions to new nodes");
     send(broker, requests).await
 }
 

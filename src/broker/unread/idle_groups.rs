@@ -38,7 +38,7 @@ pub async fn run(broker: Arc<Broker>, stop: CancellationToken) {
 
 fn report(broker: &Broker, count: usize, last_active: TimestampMs) {
     let message = format!(
-        "The offsets of {} expired, because the groups without members have used up their share of the memory. Groups that were in use within the last {} have kept theirs. Reuse group ids, or give the node more memory.",
+        "The offsets of {} expired, because the groups without members have reached their memory limit. Groups that were in use within the last {} have kept theirs. Reuse group ids, or give the node more memory.",
         plural(count as i64, "group"),
         duration((broker.record_time() - last_active).max(0))
     );

@@ -36,7 +36,7 @@ pub fn of_request(
             Some(earlier) if earlier.id() == *to => return None,
             Some(earlier) if present == *to => {
                 let path = earlier.path().to_owned();
-                (Kind::DiskMoveCancelled, "cancelled the move of", path)
+                (Kind::DiskMoveCancelled, "canceled the move of", path)
             }
             None if present == *to => return None,
             _ => {
@@ -80,7 +80,10 @@ pub(super) fn after_round(
         .iter()
         .filter(|it| !failed.contains(&(it.partition.clone(), it.at)))
     {
-        let what = format!("gave up moving logs to another directory: {}", new.reason);
+        let what = format!(
+            "aborted the move of logs to another directory: {}",
+            new.reason
+        );
         let cancelled = event(broker, &new.partition, Kind::DiskMoveCancelled, &what);
         broker.events().record(cancelled);
     }

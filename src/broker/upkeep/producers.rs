@@ -77,7 +77,7 @@ fn too_many(broker: &Broker, topic: &str, max: usize) -> Concern {
             "Node {id} rejects new idempotent producers of topic {topic}, because it has memory for only {max} pairs of producer and partition, and keeps some for other topics."
         ),
         advice: format!(
-            "Look for an application that creates a producer for each record, or give node {id} more memory. Producers make room after 15 idle minutes."
+            "Look for an application that creates a producer for each record, or give node {id} more memory. The state of a producer can be evicted after it has been idle for 15 minutes."
         ),
     }
 }

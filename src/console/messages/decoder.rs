@@ -123,7 +123,7 @@ impl Decoder {
             {
                 self.missing.push((side, id));
             }
-            return Err("these records name too many different schemas".into());
+            return Err("these records refer to too many different schemas".into());
         };
         let schema = schema.as_ref().map_err(|why| &**why)?;
         out.clear();

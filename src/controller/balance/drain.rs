@@ -29,7 +29,11 @@ impl Controller {
         // The elections must see the new state.
         let mut draft = draft.clone();
         for record in &records {
-            tracing::info!(?nodes, is_drained, "changing which nodes may lead");
+            tracing::info!(
+                ?nodes,
+                is_drained,
+                "changing which nodes may be partition leaders"
+            );
             let replayed = draft.replay(record, &mut MetadataDelta::default());
             replayed.expect("the state of balancing can always be replayed");
         }

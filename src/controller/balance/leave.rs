@@ -70,7 +70,7 @@ impl Controller {
         let mut nodes = nodes.to_vec();
         nodes.retain(|id| draft.broker(*id).is_some());
         if let Some(id) = nodes.iter().find(|id| !draft.balance().is_leaving(**id)) {
-            let message = format!("Node {id} is not leaving. Its removal may have been cancelled.");
+            let message = format!("Node {id} is not leaving. Its removal may have been canceled.");
             return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
         for topic in draft.topics().iter_by_id() {
@@ -80,7 +80,7 @@ impl Controller {
                 if topic.is_in_trash() {
                     let name = draft.shown_name(topic);
                     message = format!(
-                        "Node {id} still has replicas of the deleted topic {name}. If they cannot move, give the topic up with `klamm topic delete {name} --deleted --permanent`."
+                        "Node {id} still has replicas of the deleted topic {name}. If they cannot be reassigned, delete the topic permanently with `klamm topic delete {name} --deleted --permanent`."
                     );
                 }
                 return Err(ApiError::new(ErrorCode::ReassignmentInProgress, message));

@@ -111,7 +111,7 @@ impl Controller {
                 tracing::warn!(
                     topic = &*topic.name,
                     partition = index,
-                    "gave up a planned move: its new node is leaving, was removed, or has a full or failed disk"
+                    "canceled a planned reassignment: its target node is leaving, was removed, or has a full or failed disk"
                 );
                 records.extend(self.undo_move(draft, topic, index, &queued.planned.before));
                 false
@@ -146,7 +146,7 @@ impl Controller {
                 topic,
                 partition,
                 node,
-                "skipped a planned move: the disk is full"
+                "skipped a planned reassignment: the disk is full"
             );
             return false;
         }
@@ -157,7 +157,7 @@ impl Controller {
                 true
             }
             Err(error) => {
-                tracing::warn!(topic, partition, %error, "skipped a planned move");
+                tracing::warn!(topic, partition, %error, "skipped a planned reassignment");
                 false
             }
         }
@@ -166,11 +166,11 @@ impl Controller {
 
 fn in_words(cause: MoveCause) -> &'static str {
     match cause {
-        MoveCause::NewNode => "a new node gets its share (auto.balance.enable)",
-        MoveCause::Rebalance => "the cluster is being rebalanced",
+        MoveCause::NewNode => "partitions are being reassigned to a new node (auto.balance.enable)",
+        MoveCause::Rebalance => "a partition rebalance is running",
         MoveCause::Reassign => "a client has chosen the replicas",
         MoveCause::Remove => "a node is leaving",
-        MoveCause::Replicate => "a client has changed the number of replicas",
+        MoveCause::Replicate => "a client has changed the replication factor",
         MoveCause::Growth => "the cluster now has enough nodes for more replicas",
     }
 }

@@ -136,7 +136,11 @@ fn queue(draft: &MetadataImage, request: &BalanceRequest, cause: MoveCause) -> R
         }
     }
     if !records.is_empty() {
-        tracing::info!(moves = records.len(), ?cause, "queued moves of partitions");
+        tracing::info!(
+            moves = records.len(),
+            ?cause,
+            "queued partition reassignments"
+        );
     }
     let state = state_record(draft, |state| {
         state.rate = Some(request.rate).filter(|rate| *rate > 0).or(state.rate);

@@ -66,7 +66,7 @@ impl Changes {
                 }
                 // An empty topic leaves without a cause.
                 Some(topic) if !because.is_empty() => {
-                    let message = format!("The deleted topic has left the trash{because}.");
+                    let message = format!("The deleted topic was removed from the trash{because}.");
                     self.note_topic(Kind::TrashEmptied, message, before.shown_name(topic));
                 }
                 _ => {}
@@ -75,7 +75,7 @@ impl Changes {
                 if !is_trash_name(name) {
                     self.note_topic(
                         Kind::TopicRestored,
-                        "The topic was taken out of the trash.".into(),
+                        "The topic was restored from the trash.".into(),
                         name,
                     );
                 } else if let Some(topic) = before.topic_by_id(*topic_id) {
@@ -91,7 +91,7 @@ impl Changes {
                     return;
                 };
                 if change.trims.as_ref().is_some_and(Vec::is_empty) {
-                    let message = "The deleted records were taken out of the trash.".into();
+                    let message = "The deleted records were restored from the trash.".into();
                     self.note_topic(Kind::TopicRestored, message, &topic.name);
                 }
             }
@@ -143,7 +143,7 @@ impl Changes {
     /// For the changes of a decision that empties the trash.
     pub fn add_emptied(&mut self, change: &PartitionChange, before: &MetadataImage, because: &str) {
         if let Some(topic) = before.topic_by_id(change.topic_id) {
-            let message = format!("Deleted records have left the trash{because}.");
+            let message = format!("Deleted records were removed from the trash{because}.");
             self.note_topic(Kind::TrashEmptied, message, &topic.name);
         }
     }

@@ -59,10 +59,12 @@ pub fn mirror_message(mirror: &MirrorTopic, before: Option<&Arc<MirrorTopic>>) -
             format!("The source of link {link} keeps tombstones for longer than before.")
         }
         MirrorState::Mirroring if before.is_none() && !mirror.replaced.is_empty() => {
-            format!("Link {link} copies the topic again. Its former records are set aside.")
+            format!(
+                "Link {link} copies the topic again. The topic's previous records are quarantined."
+            )
         }
         MirrorState::Mirroring if before.is_some_and(|it| !it.is_promoted()) => {
-            format!("The promotion was cancelled, and link {link} copies the topic again.")
+            format!("The promotion was canceled, and link {link} copies the topic again.")
         }
         MirrorState::Mirroring => format!("The topic became a mirror of link {link}."),
         MirrorState::Promoting { .. } => {

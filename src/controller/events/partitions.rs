@@ -163,11 +163,11 @@ fn sentence(what: What, affected: &Affected, because: &str) -> (Kind, String) {
         ),
         What::MoveBegun => (
             Kind::MoveBegun,
-            format!("Replicas began to move{from}{to}{because}"),
+            format!("A reassignment of replicas began{from}{to}{because}"),
         ),
         What::MoveCancelled => (
             Kind::MoveCancelled,
-            format!("The move of replicas{from}{to} was cancelled{because}"),
+            format!("The reassignment of replicas{from}{to} was canceled{because}"),
         ),
         What::ReplicasSet => (
             Kind::MoveEnded,
@@ -175,7 +175,9 @@ fn sentence(what: What, affected: &Affected, because: &str) -> (Kind, String) {
         ),
         What::MoveEnded => (
             Kind::MoveEnded,
-            format!("The move of replicas{from}{to} ended, because the new replicas are in sync"),
+            format!(
+                "The reassignment of replicas{from}{to} ended, because the new replicas are in sync"
+            ),
         ),
         What::LeadershipTransfer => (
             Kind::HandOverBegun,
@@ -183,7 +185,7 @@ fn sentence(what: What, affected: &Affected, because: &str) -> (Kind, String) {
         ),
         What::LeaderMoved => (
             Kind::LeaderElected,
-            format!("The leader changed{from}{to}, because the replica of the leader has moved"),
+            format!("The leader changed{from}{to}, because the leader's replica was reassigned"),
         ),
         What::LeaderDrained => (
             Kind::LeaderElected,

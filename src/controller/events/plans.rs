@@ -45,10 +45,12 @@ pub fn leaving_events(new: &BalanceState, before: &MetadataImage) -> Vec<Event> 
 pub fn because(change: &PartitionChange, image: &MetadataImage) -> Option<&'static str> {
     let planned = (image.balance().moves()).get(&(change.topic_id, change.partition))?;
     if planned.added().any(|id| image.broker(id).is_none()) {
-        return Some(", because a node of the move was removed");
+        return Some(", because a node of the reassignment was removed");
     }
     Some(match planned.cause {
-        MoveCause::NewNode => ", because a new node gets its share (auto.balance.enable)",
+        MoveCause::NewNode => {
+            ", because partitions are being reassigned to a new node (auto.balance.enable)"
+        }
         MoveCause::Rebalance => ", because `klamm cluster rebalance` planned it",
         MoveCause::Reassign => ", because `klamm topic reassign` requested it",
         MoveCause::Remove => ", because a node is leaving",

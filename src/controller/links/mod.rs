@@ -174,7 +174,7 @@ fn delete(draft: &MetadataImage, name: &str) -> Records {
     let mirrors = topics.filter(|(_, mirror)| !mirror.is_promoted()).count();
     if mirrors > 0 {
         return Err(invalid(format!(
-            "Link {name} still has mirror topics ({mirrors}). To keep their records, run `klamm link promote {name}`. To give them up, run `klamm link alter {name} --pause`, and delete the topics."
+            "Link {name} still has mirror topics ({mirrors}). To keep their records, run `klamm link promote {name}`. To discard them, run `klamm link alter {name} --pause`, and delete the topics."
         )));
     }
     let (name, link) = (name.into(), None);

@@ -119,7 +119,7 @@ impl Trouble {
             ),
             Self::Unreachable => (
                 format!(
-                    "Node {node} runs, but the other nodes cannot connect to it, so it has given up its partitions."
+                    "Node {node} runs, but the other nodes cannot connect to it, so it no longer serves its partitions."
                 ),
                 format!(
                     "Check the firewall and the advertised address of node {node}. The node returns by itself when its port is open."
@@ -127,7 +127,7 @@ impl Trouble {
             ),
             Self::Conflict => (
                 format!(
-                    "Node {node} has metadata that the rest of the cluster has lost, probably because the disk of a node was set back to a snapshot. Node {node} serves nothing, and keeps its data."
+                    "Node {node} has metadata that the rest of the cluster has lost, probably because the disk of a node was rolled back to a snapshot. Node {node} serves nothing, and keeps its data."
                 ),
                 format!(
                     "To continue with the state of the cluster, wipe node {node}: stop it, move its data directory aside, and start it with an empty one and --join. To continue with the state of node {node}, stop all nodes, run `klamm cluster recover --from-this-node --data DIR` on node {node}, and wipe the others. Either way, the cluster loses the records that only wiped nodes have. `klamm topic describe` shows where the replicas are, and `klamm dump` reads the moved directories."
@@ -153,7 +153,7 @@ pub fn doubt(own: BrokerId, went_back: &[VoterKey], missing: &[VoterKey]) -> Con
     let (went_back, missing) = (nodes(went_back), nodes(missing));
     Concern {
         problem: format!(
-            "The metadata log of {went_back} is shorter than it was, probably because a disk was set back to a snapshot. The newest metadata may exist only on {missing}, so no controller is elected."
+            "The metadata log of {went_back} is shorter than it was, probably because a disk was rolled back to a snapshot. The newest metadata may exist only on {missing}, so no controller is elected."
         ),
         advice: format!(
             "Start {missing}. If that is impossible for good, stop all nodes, and run `klamm cluster recover --from-this-node --data DIR` on node {own}."

@@ -276,7 +276,7 @@ fn maintain_members(shared: &Arc<Shared>) {
             Some(Change::LeadershipTransfer(to)) if shared.may_transfer() => {
                 tracing::info!(
                     node = to.id,
-                    "handing the controller over: this node will stop voting"
+                    "resigning as active controller: this node will stop voting"
                 );
                 let shared = shared.clone();
                 return QuorumPort { shared }.transfer_leadership_to(to).await;

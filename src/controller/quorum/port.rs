@@ -109,7 +109,9 @@ impl QuorumPort {
         if self.leader() == Some(shared.key.id)
             && is_majority(&shared.voters(), &self.running_members())
         {
-            tracing::warn!("handing the controller over: other nodes cannot connect to this one");
+            tracing::warn!(
+                "resigning as active controller: other nodes cannot connect to this one"
+            );
             self.transfer_leadership().await;
         }
     }
@@ -194,7 +196,7 @@ impl QuorumPort {
             .await
             .is_err()
         {
-            tracing::info!("no other node took the lead of the metadata quorum in time");
+            tracing::info!("no other node became leader of the metadata quorum in time");
         }
         shared.leave(false);
     }

@@ -46,7 +46,7 @@ pub async fn watch(shared: &Arc<Shared>, concerns: &Concerns) {
         };
         if checks == TRANSFER_CHECKS {
             checks = 0;
-            tracing::warn!("handing the controller over to another node: the disk is full or slow");
+            tracing::warn!("resigning as active controller: the disk is full or slow");
             let shared = shared.clone();
             QuorumPort { shared }.transfer_leadership().await;
         }

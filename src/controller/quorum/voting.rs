@@ -82,7 +82,7 @@ impl Shared {
         self.change(ChangeMembers::ReplaceAllVoters(voters)).await?;
         tracing::info!(?before, voters = ?after, "changed the voters of the metadata quorum: {cause}");
         let message = match before == after {
-            true => format!("A vote passed to another disk of its node, because {cause}."),
+            true => format!("A voter now uses another disk of its node, because {cause}."),
             false => format!("The voters changed from {before:?} to {after:?}, because {cause}."),
         };
         let mut event = Event::new(Kind::VotersChanged, message);

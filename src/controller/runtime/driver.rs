@@ -180,7 +180,7 @@ impl Driver {
         } else if previous == id {
             "it won the election after a restart, or after it had lost the other voters".to_owned()
         } else if self.quorum.port().got_leadership_by_transfer() {
-            format!("node {previous} handed the role over")
+            format!("node {previous} transferred the role to it")
         } else {
             format!("the voters lost contact with node {previous}, the previous controller")
         };

@@ -36,7 +36,7 @@ pub fn check_deletion(name: &str, with_schemas: Option<&str>) -> Result<(), ApiE
         name,
         content(name).or((with_schemas == Some(name)).then_some(SCHEMAS)),
         ErrorCode::InvalidTopicException,
-        "to delete it all the same, use `klamm topic delete --force`",
+        "to delete it anyway, use `klamm topic delete --force`",
     )
 }
 

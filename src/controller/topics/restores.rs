@@ -140,7 +140,7 @@ impl Controller {
             return Ok(Some(request.replaced_id));
         };
         Err(refused(format!(
-            "Topic {name} cannot be replaced {obstacle}. Restore beside it, with --as NAME."
+            "Topic {name} cannot be replaced {obstacle}. Restore it under another name, with --as NAME."
         )))
     }
 
@@ -160,7 +160,7 @@ impl Controller {
         let (topic, deleted) = found.ok_or_else(|| changed_meanwhile(&request.source))?;
         if steps.image.is_source_of_restore(topic_id) {
             return Err(refused(format!(
-                "Another restore is reading the deleted topic {}. Wait for its end.",
+                "Another restore is reading the deleted topic {}. Wait until that restore ends.",
                 request.source
             )));
         }

@@ -161,7 +161,7 @@ impl Entrance {
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
             return Err(Error::new(
                 503,
-                "the TLS settings have changed; connect again",
+                "the TLS configs have changed; connect again",
             ));
         }
         Ok(())

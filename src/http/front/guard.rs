@@ -58,7 +58,9 @@ pub(super) fn page(head: &Parts, config: &HttpConfig) -> Result<Page, Error> {
         };
         Err(Error::new(
             403,
-            format!("a web page of {page} may not call this node; http.allowed.origins allows it"),
+            format!(
+                "a web page of {page} may not call this node; add it to http.allowed.origins to allow that"
+            ),
         ))
     }
 }
@@ -70,7 +72,7 @@ fn check_preflighted(head: &Parts) -> Result<(), Error> {
         true => Ok(()),
         false => Err(Error::new(
             403,
-            "a web page that http.allowed.origins does not name must send JSON as its Content-Type",
+            "a web page that http.allowed.origins does not list must send JSON as its Content-Type",
         )),
     }
 }
@@ -85,7 +87,7 @@ pub(super) fn check_effect(head: &Parts) -> Result<(), Error> {
         true => Ok(()),
         false => Err(Error::new(
             403,
-            "a browser may make this call only from a page that http.allowed.origins names",
+            "a browser may make this call only from a page that http.allowed.origins lists",
         )),
     }
 }
@@ -122,7 +124,7 @@ pub(super) fn check_host(
         false => Err(Error::new(
             403,
             format!(
-                "this node has no login, so it answers only under names that it knows; add {name} to http.allowed.hosts"
+                "this listener has no authentication, so it accepts only known host names; add {name} to http.allowed.hosts"
             ),
         )),
     }

@@ -107,7 +107,7 @@ impl Visitor {
             return passwords.check(&self.session, secret.trim()).await;
         }
         if !scheme.eq_ignore_ascii_case("bearer") {
-            let how = "this listener needs a login: send a user and a password (curl -u), or a bearer token";
+            let how = "this listener requires authentication: send a user and a password (curl -u), or a bearer token";
             // Browsers and many libraries first try without credentials.
             if !authorization.is_empty() {
                 self.session.audit_failed_login(

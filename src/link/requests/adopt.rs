@@ -67,7 +67,7 @@ impl Links {
             } else {
                 obstacles.push(
                     Note::warning(format!(
-                        "{why} --recopy sets the topic's records aside, and copies it again."
+                        "{why} --recopy quarantines the topic's records, and copies the topic again."
                     ))
                     .topic(&change.name),
                 );

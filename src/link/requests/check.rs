@@ -79,7 +79,7 @@ impl Links {
             .filter(|(topic, it)| !it.is_promoted() && !seen(&topic.name));
         plan.notes.extend(mirrors.map(|(it, _)| {
             Note::warning(format!(
-                "The source has no topic {} any more, or the login cannot see it.",
+                "The source has no topic {} any more, or the link's user may not describe it.",
                 it.name
             ))
             .topic(&it.name)
@@ -147,7 +147,7 @@ impl Links {
                 ),
                 None => reasons.push(
                     Note::warning(format!(
-                        "The source has no topic {topic}, or the login cannot see it."
+                        "The source has no topic {topic}, or the link's user may not describe it."
                     ))
                     .topic(topic),
                 ),
@@ -225,7 +225,7 @@ impl Links {
 
     fn unusable(&self, why: impl Display) -> String {
         format!(
-            "Node {} cannot use the source: {why}. Check its address, and the login and TLS in --client-config.",
+            "Node {} cannot use the source: {why}. Check its address, and the credentials and TLS configs in --client-config.",
             self.broker.id
         )
     }
@@ -315,7 +315,7 @@ fn name_is_taken(image: &MetadataImage, topic: &str, broker: &Broker) -> Note {
             mirror.link
         ),
         None if topic == broker.config().http.registry_topic => format!(
-            "Topic {topic} has the schemas of this cluster. Leave it out with --exclude-topics, and use `klamm schema copy`. If it has the source's records, a new link can take it with --adopt."
+            "Topic {topic} stores the schemas of this cluster. Leave it out with --exclude-topics, and use `klamm schema copy`. If it has the source's records, a new link can take it with --adopt."
         ),
         None => format!(
             "Topic {topic} exists in this cluster. Delete it, or leave it out with --exclude-topics. If it has the source's records, a new link can take it with --adopt."

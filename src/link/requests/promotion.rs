@@ -168,7 +168,7 @@ impl Links {
                 plan.notes.push(Note::warning(text).topic(name));
             } else {
                 let text = format!(
-                    "Topic {name} still gets records at the source. Move its producers, or leave it out with `klamm link alter {} --exclude-topics`.",
+                    "Topic {name} still gets records at the source. Migrate its producers, or leave it out with `klamm link alter {} --exclude-topics`.",
                     request.link
                 );
                 obstacles.push(Note::warning(text).topic(name));

@@ -25,7 +25,7 @@ pub fn altered(before: Option<&Link>, request: &AlterLinksRequest) -> Result<Lin
         .flatten()
         .any(|it| !link.servers.contains(it));
     if has_new_address && request.login.is_none() && !link.login.0.is_empty() {
-        return Err("A new address needs the login again. Add --client-config.".into());
+        return Err("After a change of the address, the credentials must be given again. Add --client-config.".into());
     }
     set(&mut link.servers, &request.servers);
     set(&mut link.login, &request.login);

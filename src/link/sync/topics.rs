@@ -37,7 +37,7 @@ pub(crate) fn name_is_taken(
             other.link
         ),
         None if name == broker.config().http.registry_topic => format!(
-            "Topic {name} is not copied, because it has the schemas of this cluster. Use `klamm schema copy`, and leave {leave_out}."
+            "Topic {name} is not copied, because it stores the schemas of this cluster. Use `klamm schema copy`, and leave {leave_out}."
         ),
         None => format!(
             "Topic {name} is not copied, because this cluster has a topic of that name. Save its records and delete it, or leave {leave_out}."
@@ -140,7 +140,7 @@ impl Synchronizer {
                 None if own.is_none() && !is_closed => missing.push(topic),
                 None if is_closed => {
                     let text = format!(
-                        "Topic {name} of the source is not copied, because the link is promoted. Move its producers, and use `klamm topic copy`."
+                        "Topic {name} of the source is not copied, because the link is promoted. Migrate its producers, and use `klamm topic copy`."
                     );
                     notes.push(Note::new(note::TOPIC_NOT_COPIED, text).topic(name));
                 }
@@ -253,7 +253,7 @@ impl Synchronizer {
             .retain(|topic, _| image.active_mirror(topic).is_some());
         let notes = self.unsupported.iter().map(|(topic, settings)| {
             let text = format!(
-                "Topic {topic} is copied without {}, which klamm does not support. Where that concerns deletion, it keeps its records.",
+                "Topic {topic} is copied without {}, which klamm does not support. If such a config would delete records, the mirror keeps them.",
                 list(settings)
             );
             Note::new(note::UNSUPPORTED_KEYS, text).topic(topic)
@@ -307,7 +307,7 @@ impl Synchronizer {
             if late > 0 {
                 all = all.saturating_add(late);
                 let text = format!(
-                    "The source got {} for topic {} after {when}, which this cluster lacks. Move the producer that still writes there.{forwarded}",
+                    "The source got {} for topic {} after {when}, which this cluster lacks. Migrate the producer that still writes there.{forwarded}",
                     plural(late, "record"),
                     topic.name
                 );

@@ -116,7 +116,7 @@ fn judge(
                 let problem = mirror.and_then(|it| it.progress(*number)?.problem.as_ref());
                 let waits = problem.map(|why| format!(" The partition waits: {why}."));
                 let cause = if theirs.is_share && stored.is_some_and(|it| it.0 > source_offset.0) {
-                    " A share group follows only forwards. Delete it here, and it follows again."
+                    " The offsets of a share group are copied only when they increase. Delete the group in this cluster to copy them again."
                 } else if end.is_some_and(|end| end < source_offset.0) {
                     " That is after the last record that the link has seen."
                 } else {

@@ -42,7 +42,7 @@ pub enum ClientError {
     },
     /// The cluster has sent the client to another one.
     #[error(
-        "{address} belongs to the cluster {found}, and not to the cluster {expected} that has named this address; nothing was sent to it. Correct advertised.listeners of the cluster {expected}"
+        "{address} belongs to the cluster {found}, and not to the cluster {expected} that advertised this address; nothing was sent to it. Correct advertised.listeners of the cluster {expected}"
     )]
     OtherCluster {
         address: Address,

@@ -26,7 +26,7 @@ const FIRST_LOOK_UP: Duration = Duration::from_secs(15);
 pub(super) const WRONG_ADDRESS: &str = "other-node-at-address";
 
 /// What to do with a copy of a data directory.
-pub const COPY_ADVICE: &str = "Stop the copy. To run a backup as a cluster of its own, use 'klamm cluster recover --new-cluster --data DIR' first. To replace a lost node, start an empty one with its node.id.";
+pub const COPY_ADVICE: &str = "Stop the copy. To run a backup as a separate cluster, use 'klamm cluster recover --new-cluster --data DIR' first. To replace a lost node, start an empty one with its node.id.";
 
 impl Peers {
     /// Finds out who answers at an address. The node there learns nothing about this one.

@@ -129,7 +129,7 @@ impl Secrets {
         match lines.next() {
             None => Ok(secrets),
             Some(_) => Err(
-                "expected the cluster secret, and at most the previous one in a second line".into(),
+                "expected the cluster secret, optionally followed by the previous secret on a second line".into(),
             ),
         }
     }

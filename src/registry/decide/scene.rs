@@ -124,7 +124,7 @@ impl Scene<'_> {
         let remedy = session.remedy(operation, kind, name);
         let (principal, operation) = (session.principal(), operation.name());
         Err(Error::forbidden(format!(
-            "{principal} lacks the right {operation} on {shown}; {remedy}"
+            "{principal} lacks the permission {operation} on {shown}; {remedy}"
         )))
     }
 

@@ -50,7 +50,7 @@ impl ReplicaManager {
             match log.set_segments_aside(now) {
                 Ok(()) => saved.push(log),
                 Err(error) => {
-                    warn!(partition = %log.partition(), %error, "cannot set the records of a replaced topic aside; keeping its directory");
+                    warn!(partition = %log.partition(), %error, "cannot quarantine the records of a replaced topic; keeping its directory");
                     self.found.lock().insert(log.partition().clone(), log);
                 }
             }
@@ -151,9 +151,9 @@ impl ReplicaManager {
         let mut log = found.remove(&name)?;
         drop(found);
         log.set_config(topic.config.load_full());
-        info!(partition = %name, path = %log.dir().display(), "the partition has moved to other brokers; deleting its log here");
+        info!(partition = %name, path = %log.dir().display(), "the partition was reassigned to other brokers; deleting its log here");
         if let Err(error) = log.set_all_aside(now) {
-            warn!(partition = %name, %error, "cannot set the records of a moved partition aside");
+            warn!(partition = %name, %error, "cannot quarantine the records of a reassigned partition");
         }
         Some(Partition::new(
             name,
@@ -168,7 +168,7 @@ impl ReplicaManager {
     fn delete_offline(&self, name: &TopicPartition, delay_ms: i64, now: TimestampMs) {
         match self.logs.unopened(name) {
             None => {
-                warn!(partition = %name, "files of a deleted partition may remain, set aside or in an unavailable log directory")
+                warn!(partition = %name, "files of a deleted partition may remain in quarantine or in an unavailable log directory")
             }
             Some(unopened) => {
                 if let Err(error) = self.logs.delete_unopened(name, &unopened, delay_ms, now) {

@@ -39,7 +39,7 @@ impl ReplicaManager {
         end_offset: Offset,
         at: TimestampMs,
     ) {
-        tracing::warn!(%partition, end_offset, "a replica that returned after the election has a longer log; it sets its records from this offset on aside");
+        tracing::warn!(%partition, end_offset, "a replica that returned after the election has a longer log; it quarantines its records from this offset on");
         let loss = PossibleLoss {
             partition: partition.clone(),
             end_offset,

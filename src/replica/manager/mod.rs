@@ -220,7 +220,7 @@ impl ReplicaManager {
                 .and_then(|topic| topic.partition(number))
                 && !partition.is_offline()
             {
-                warn!(partition = %partition.name(), path = %path.display(), "found a second, set-aside log of this partition; its records are not served");
+                warn!(partition = %partition.name(), path = %path.display(), "found a second, quarantined log of this partition; its records are not served");
             }
         }
         for log in self.found.lock().values() {

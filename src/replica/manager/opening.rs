@@ -81,7 +81,7 @@ impl ReplicaManager {
             }
             let path = self.logs.put_aside(found.get_mut(), now)?;
             found.remove();
-            warn!(partition = %name, path = %path.display(), "the existing log belongs to another topic with this name; it was set aside");
+            warn!(partition = %name, path = %path.display(), "the existing log belongs to another topic with this name; it was quarantined");
         }
         drop(unclaimed);
         if let Some(unopened) = self.logs.unopened(name) {
@@ -89,7 +89,7 @@ impl ReplicaManager {
                 return Err(NoLog::Unopened);
             }
             let path = self.logs.put_unopened_aside(name, &unopened, now)?;
-            warn!(partition = %name, path = %path.display(), "the log that could not be opened belongs to an earlier topic with this name; it was set aside");
+            warn!(partition = %name, path = %path.display(), "the log that could not be opened belongs to an earlier topic with this name; it was quarantined");
         }
         if let Some((.., path)) = self
             .logs
@@ -98,7 +98,7 @@ impl ReplicaManager {
         {
             error!(
                 partition = %name, path = %path.display(),
-                "an earlier start with other metadata has set the log of this partition aside, so the partition is not served. Stop the broker, rename the directory to the name of the partition, and start again"
+                "an earlier start with other metadata has quarantined the log of this partition, so the partition is not served. Stop the broker, rename the directory to the name of the partition, and start again"
             );
             return Err(NoLog::Aside);
         }

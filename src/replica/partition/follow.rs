@@ -262,7 +262,7 @@ impl Partition {
         };
         if target < 0 || target >= log.log_end_offset() {
             return Err(FollowError::Unusable(
-                "it names a divergence where the logs agree",
+                "it reports a divergence where the logs agree",
             ));
         }
         self.give_up_committed(&mut state, target)?;

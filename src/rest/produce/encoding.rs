@@ -70,7 +70,7 @@ impl WithSchema<'_> {
             };
             let advice = match (fits(Spelling::Plain), fits(Spelling::Avro)) {
                 (true, true) => ". Add ?spelling=avro to the URL if the string holds bytes, as with Confluent's proxy, or ?spelling=plain if it is the number that klamm shows by default",
-                (true, false) => ". If it is in the plain spelling, as klamm shows records by default, add ?spelling=plain to the URL",
+                (true, false) => ". If the value is in the plain JSON encoding, as klamm shows records by default, add ?spelling=plain to the URL",
                 (false, true) => ". If the string holds bytes, as with Confluent's proxy, add ?spelling=avro to the URL",
                 (false, false) => "",
             };

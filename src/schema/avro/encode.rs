@@ -247,7 +247,7 @@ impl Encoder<'_> {
             && value.as_str().is_some_and(|text| decimal.is_numeral(text))
         {
             return Err(fault(format!(
-                "{} is a number in the plain spelling, but the bytes of another number in Avro's own; state the spelling, plain or avro",
+                "{} is a number in the plain JSON encoding, but the bytes of another number in Avro's JSON encoding; set the spelling option to plain or avro",
                 value.shown()
             )));
         }

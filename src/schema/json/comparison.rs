@@ -40,7 +40,7 @@ pub fn conflicts(reader: &Model, writer: &Model, policy: Policy) -> Vec<Conflict
     {
         conflicts.push(Conflict {
             kind: "SCHEMA_TOO_COMPLEX",
-            problem: "The comparison of the {reader} schema with the {writer} schema reached the limit of work".into(),
+            problem: "The comparison of the {reader} schema with the {writer} schema reached the complexity limit".into(),
             advice: "Use fewer branches in allOf, anyOf and oneOf, keep their order, and use simpler patterns; or use the level NONE for this change".into(),
         });
     }

@@ -48,7 +48,7 @@ impl Schema {
             documents.push((*name, document(text).map_err(invalid)?));
         }
         let (model, flaw) = load::load(&root, &documents).map_err(|_| {
-            Invalid("reading the schema reached the limit of work; use fewer subschemas".into())
+            Invalid("reading the schema reached the complexity limit; use fewer subschemas".into())
         })?;
         let mut rules = model.nodes.iter().flat_map(|node| &node.rules);
         Ok(Self {

@@ -35,7 +35,7 @@ pub fn check(model: &Model, record: &Value, work: Work) -> Result<(), Mismatch> 
             }))
         }
         Err(Stop::Exhausted) => Err(Mismatch(
-            "checking the record reached the limit of work; simplify the patterns and the nested allOf, anyOf, oneOf and $ref of the schema, or send a smaller record".into(),
+            "checking the record reached the complexity limit; simplify the patterns and the nested allOf, anyOf, oneOf and $ref of the schema, or send a smaller record".into(),
         )),
     }
 }

@@ -98,11 +98,11 @@ pub enum Cause {
     Unflushed,
     #[error("the journal is kept for logs that could not be opened")]
     KeptJournal,
-    #[error("the set-aside file also has other records")]
+    #[error("the quarantined file also has other records")]
     SetAsideWithOthers,
-    #[error("the set-aside records may belong to another topic of this name")]
+    #[error("the quarantined records may belong to another topic of this name")]
     SetAsideOfUnknownTopic,
-    #[error("the log was set aside as a stray replica")]
+    #[error("the log was quarantined as a stray replica")]
     Stray,
     #[error("the directory is left from an interrupted move between log directories")]
     InterruptedMove,

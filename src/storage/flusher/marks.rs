@@ -54,7 +54,7 @@ fn store(flusher: &Flusher, added: &[Arc<LogShared>], removed: &[Arc<LogShared>]
         return;
     }
     if let Err(error) = write(flusher, added, removed) {
-        tracing::debug!(%error, "cannot store which logs wait for the disk; retrying later");
+        tracing::debug!(%error, "cannot store which logs wait for an fsync; retrying later");
         let _ = flusher.directory.judge(error);
         for log in added.iter().chain(removed) {
             log.flush_mark.needs_retry.store(true, Ordering::Release);

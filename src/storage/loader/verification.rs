@@ -156,7 +156,7 @@ impl Verification<'_> {
         let kept = (directory.set_aside).keep(disk, directory.path(), &cut, self.loader.now);
         // Without the truncation the log could not be served at all.
         if let Err(error) = kept {
-            tracing::error!(partition = %cut.partition, %error, "cannot set aside the records after a damaged batch; they are removed");
+            tracing::error!(partition = %cut.partition, %error, "cannot quarantine the records after a damaged batch; they are removed");
         }
     }
 

@@ -256,7 +256,7 @@ pub(super) fn logs_in(disk: &dyn Disk, dir: &Path) -> Result<Contents, FileError
             LogDirName::Deleted => found.deleted.push(dir.join(&entry.name)),
             LogDirName::Aside => {
                 let path = dir.join(&entry.name);
-                tracing::info!(path = %path.display(), "ignoring a set-aside log");
+                tracing::info!(path = %path.display(), "ignoring a quarantined log");
                 // Without a topic ID it cannot be assigned to a topic.
                 let topic = partition_metadata::read(disk, &path).unwrap_or_default();
                 if let (Some(topic), Some(number)) = (topic, partition_of_stray(&entry.name)) {

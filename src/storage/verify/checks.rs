@@ -49,7 +49,7 @@ impl OffsetIndexCheck {
             if pair[1].offset <= pair[0].offset || pair[1].position <= pair[0].position {
                 let [a, b] = [pair[0], pair[1]];
                 let problem = format!(
-                    "entries go back: position {} follows position {} of offset {}",
+                    "entries are out of order: position {} follows position {} of offset {}",
                     b.position, a.position, a.offset
                 );
                 findings.damage(None, Some(b.offset), problem);
@@ -120,7 +120,7 @@ impl TimeIndexCheck {
         for pair in entries.windows(2) {
             if pair[1].timestamp <= pair[0].timestamp || pair[1].offset < pair[0].offset {
                 let problem = format!(
-                    "entries go back: time {} follows time {}",
+                    "entries are out of order: time {} follows time {}",
                     pair[1].timestamp, pair[0].timestamp
                 );
                 findings.damage(None, Some(pair[1].offset), problem);

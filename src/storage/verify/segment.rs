@@ -117,7 +117,7 @@ impl Segment<'_> {
                 log.damage(
                     batch_at.0,
                     batch_at.1,
-                    format!("offsets go back; expected {next_offset}"),
+                    format!("offsets are out of order; expected {next_offset}"),
                 );
             }
             if self

@@ -164,7 +164,7 @@ impl Tier {
         if action == Action::Purge && request.ticket.is_nil() && self.is_restoring_a_topic() {
             return Err(ApiError::new(
                 ErrorCode::PolicyViolation,
-                "a topic is being restored from the backup; wait for that, or delete the topic. `klamm cluster status` names it",
+                "a topic is being restored from the backup; wait for that, or delete the topic. `klamm cluster status` shows it",
             ));
         }
         let uploading_bytes = self.points.keeper.lock().left_bytes;
@@ -381,7 +381,7 @@ impl Tier {
         let described = self.describe_here();
         if described.age_ms == 0 && is_surveyed {
             return info!(
-                "the backup has all records that this node has got before its stop began"
+                "the backup has all records that this node received before its stop began"
             );
         }
         let waiting_bytes: i64 = described.topics.iter().map(|it| it.waiting_bytes).sum();

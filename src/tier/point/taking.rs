@@ -199,7 +199,7 @@ impl Tier {
                     .into(),
             );
         } else if !self.may_leave_behind(&assembly, earlier).await {
-            outcome.obstacle = Some("transactions would be torn".into());
+            outcome.obstacle = Some("the restore point would contain partial transactions".into());
         } else if !self.is_keeper() {
             outcome.obstacle = Some("the controller has changed".into());
         }

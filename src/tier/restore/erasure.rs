@@ -41,7 +41,7 @@ impl PlannedPartition {
         const RESUME: &str = "resume its uploads with remote.log.copy.disable=false, or delete them with remote.storage.enable=false and remote.log.delete.on.disable=true";
         if let Some(object) = self.leftover {
             return Ok(Some(format!(
-                "the store still lists {}",
+                "the object store still lists {}",
                 self.folder.path(object)
             )));
         }

@@ -69,7 +69,7 @@ pub fn check_room(
         .map(|room| size((*room).min(i64::MAX as u64) as i64))
         .collect();
     let problem = format!(
-        "the restore needs {} of disk space for each replica, and the disks have {} besides the space that is left to producers",
+        "the restore needs {} of disk space for each replica, and the disks have {} besides the space that is reserved for producers",
         size(bytes as i64),
         each.join(", ")
     );

@@ -42,7 +42,7 @@ pub(super) async fn first_intact(
     Err(match names.first() {
         Some(name) => refused(
             format!("{} and the snapshots before it are damaged", name.path()),
-            "bring one of them back, for example from an earlier version",
+            "restore one of them, for example from an earlier version",
         ),
         None => refused(
             "the bucket has no backup from that time or before",

@@ -96,7 +96,7 @@ impl Found {
                     None if replaces && own.is_some() => {
                         return Err(refused(
                             format!("the backup has no deleted topic {name}"),
-                            "to set the present topic back, choose a time with --at",
+                            "to roll the existing topic back, choose a time with --at",
                         ));
                     }
                     None if own.is_some() => {

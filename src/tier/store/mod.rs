@@ -21,7 +21,7 @@ use self::threads::Threads;
 use klamm_base::config::bucket_url::BucketUrl;
 use klamm_base::config::def::bucket::BucketConfig;
 
-pub(crate) const WRONG_RANGE: &str = "the store does not return the requested range of an object, so consumers cannot read from it; make the store and any proxy before it support the HTTP header Range, or copy the objects to another store";
+pub(crate) const WRONG_RANGE: &str = "the object store does not return the requested range of an object, so consumers cannot read from it; make the object store and any proxy in front of it support the HTTP header Range, or copy the objects to another object store";
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {

@@ -171,7 +171,7 @@ impl Job {
         let all = all.ok_or("a leader of the replaced topic does not answer")?;
         match all[own..].iter().all(|it| it.visible_start == it.log_end) {
             true => Ok(()),
-            false => Err("the replaced topic has got records in partitions that this one lacks; delete this topic, and restore both under different names".into()),
+            false => Err("the replaced topic has received records in partitions that this one lacks; delete this topic, and restore both under different names".into()),
         }
     }
 
@@ -186,7 +186,7 @@ impl Job {
                 records, skipped, ..
             } = piece.map_err(|error| match error {
                 RestoreError::Missing { .. } => {
-                    format!("{error}; bring it back, or delete the topic and restore it again with --accept-missing")
+                    format!("{error}; restore the object, or delete the topic and restore it again with --accept-missing")
                 }
                 error => error.to_string(),
             })?;

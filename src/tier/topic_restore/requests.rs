@@ -61,7 +61,7 @@ fn check_complete(
         && let Some(path) = planned.iter().find_map(|it| it.missing.first())
     {
         return Err(refused(format!(
-            "The backup of {source} needs {path}, which is missing or damaged. Bring it back, choose another time with --at, or leave its records out with --accept-missing."
+            "The backup of {source} needs {path}, which is missing or damaged. Restore that object, choose another time with --at, or leave its records out with --accept-missing."
         )));
     }
     if planned.iter().all(|it| !it.is_uploaded && !it.has_backup()) {

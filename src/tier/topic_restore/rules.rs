@@ -96,7 +96,7 @@ pub(super) fn not_found(image: &MetadataImage, request: &RestoreTopicRequest) ->
         )
     } else {
         format!(
-            "The trash has no topic {source}, and the cluster has no backup. `klamm topic list --deleted` shows the trash, and `klamm cluster events` what has left it."
+            "The trash has no topic {source}, and the cluster has no backup. `klamm topic list --deleted` shows the trash, and `klamm cluster events` shows what was removed from it."
         )
     })
 }
@@ -112,19 +112,19 @@ pub(super) fn check_names(
         validate_topic_name(topic)?;
         if coordinator_topics::content(topic).is_some() {
             return Err(refused(format!(
-                "Topic {topic} has the state of the cluster. Only `klamm backup restore` restores it."
+                "Topic {topic} stores internal state of the cluster. Only `klamm backup restore` restores it."
             )));
         }
     }
     if name == AUDIT {
         return Err(refused(format!(
-            "The name {AUDIT} is reserved for the audit log. Restore beside it, with --as NAME."
+            "The name {AUDIT} is reserved for the audit log. Restore it under another name, with --as NAME."
         )));
     }
     let present = image.topic(name);
     if own_topics::is_own(name, registry_topic) && (name != source || present.is_some()) {
         return Err(refused(format!(
-            "Topic {name} has the schemas of the cluster, and is not replaced. Restore beside it, with --as NAME."
+            "Topic {name} stores the schemas of the cluster, and cannot be replaced. Restore it under another name, with --as NAME."
         )));
     }
     if present.is_none() {
@@ -134,15 +134,15 @@ pub(super) fn check_names(
         Some(InTrash::Records(_)) if name == source => return Ok(()),
         // A repeated command would replace the topic that the first one has restored.
         _ if is_repeated(image, request) => format!(
-            "Topic {name} is restored already. Another state of it needs both --replace and --at, with a time from `klamm topic list --deleted` or `klamm backup list`."
+            "Topic {name} is restored already. To restore another state of it, use both --replace and --at, with a time from `klamm topic list --deleted` or `klamm backup list`."
         ),
         _ if request.replaces => return Ok(()),
         Some(InTrash::Topic(..)) => format!(
-            "Topic {name} already exists. To put the deleted topic in its place, and append the records of the present one, add --replace. To restore beside it, choose another name with --as NAME."
+            "Topic {name} already exists. To put the deleted topic in its place, and append the records of the existing one, add --replace. To keep both topics, choose another name with --as NAME."
         ),
         Some(InTrash::Records(_)) => format!("Topic {name} already exists. Choose another name."),
         None => format!(
-            "Topic {name} already exists. To put the backup in its place, add --replace; the present topic then goes to the trash. To restore beside it, choose another name with --as NAME."
+            "Topic {name} already exists. To put the backup in its place, add --replace; the existing topic then goes to the trash. To keep both topics, choose another name with --as NAME."
         ),
     };
     Err(ApiError::new(ErrorCode::TopicAlreadyExists, message))

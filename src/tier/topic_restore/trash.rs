@@ -107,7 +107,7 @@ impl Tier {
                 };
                 if let Some(why) = rules::obstacle_to_appending(&theirs, partitions, is_queue) {
                     return Err(refused(format!(
-                        "The records of the present topic {name} cannot be appended: {why}. Restore the deleted topic beside it, with --as NAME."
+                        "The records of the existing topic {name} cannot be appended: {why}. Restore the deleted topic under another name, with --as NAME."
                     )));
                 }
                 replaced_offsets = visible_offsets(&theirs);

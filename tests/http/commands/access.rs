@@ -70,7 +70,7 @@ fn profile_gives_tls_and_the_login() {
     assert_eq!(at.ok(&format!("{consume} {properties}")), "{\"id\":1}\n");
 
     let named = format!("schema list --registry https://{address}");
-    at.fails(1, &named, &["unknown authority", "--registry-ca"]);
+    at.fails(1, &named, &["unknown CA", "--registry-ca"]);
     at.fails(
         1,
         &format!("{named} --registry-ca data/security/ca.pem"),

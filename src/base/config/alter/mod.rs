@@ -222,7 +222,7 @@ fn known(resource: Resource, name: &str) -> Result<&'static Key, Refused> {
         if let Some(why) = unsupported::why_absent(name) {
             message.push_str(&format!("; {why}"));
         } else if let Some(nearest) = scope.nearest(name) {
-            message.push_str(&format!("; the nearest is {nearest}"));
+            message.push_str(&format!("; the closest match is {nearest}"));
         }
         match resource {
             Resource::ClientMetrics => Refused::request(message),

@@ -9,7 +9,7 @@ pub const AUDIT_RETENTION: &str = "audit.retention.ms";
 keys! {
     /// The [audit log](audit.md). All its configs need a restart, so that no client can turn it off.
     pub struct AuditConfig "Audit log" {
-        /// Record logins, changes and denials in the topic `__audit`.
+        /// Record authentications, changes and denied operations in the topic `__audit`.
         "audit.enable" = "false" => is_enabled: bool
 
         /// Topics whose reads and writes are recorded, too: names, prefixes that end in `*` or `.*`, or `*`.
@@ -21,7 +21,8 @@ keys! {
         /// Disk space that each node reserves for records that are not in `__audit` yet.
         "audit.buffer.bytes" = "67108864" => buffer_bytes: i64 { bytes, at_least(1_048_576) }
 
-        /// Refuse a change that cannot be recorded. Logins, producers and consumers are never refused.
+        /// Reject a change that cannot be recorded in the audit log. This config never blocks authentication,
+        /// producers or consumers.
         "audit.required" = "false" => is_required: bool
     }
 }

@@ -10,18 +10,18 @@ const STANDARD: &[&str] = &[
 ];
 
 keys! {
-    /// Who may do what. Access control lists (ACLs) are part of the cluster's metadata; `klamm acl`
+    /// Authorization of clients. Access control lists (ACLs) are part of the cluster's metadata; `klamm acl`
     /// and `kafka-acls` change them.
     pub struct AuthorizerConfig "Access control" {
         /// Set it to StandardAuthorizer to enforce ACLs. By default, every client may do
         /// everything.
         "authorizer.class.name" = "" => authorizer_class_name: String { one_of(STANDARD) }
 
-        /// Principals that may do everything, whatever the access control lists say. Separated by
-        /// semicolons, or a TOML array. `Group:NAME` stands for the members of a [group](acls.md#rights-for-teams).
+        /// Principals that may do everything, regardless of the ACLs. Separated by semicolons, or a TOML array.
+        /// `Group:NAME` stands for the members of a [group](acls.md#rights-for-teams).
         "super.users" = "" => super_users: String { form("User:NAME;User:NAME", check_principals) }
 
-        /// Whether everybody may use resources without an access control list.
+        /// Whether every user may access a resource that has no ACL.
         "allow.everyone.if.no.acl.found" = "false" => allow_everyone_if_no_acl_found: bool
     }
 }

@@ -9,7 +9,7 @@ pub const URL: &str = "remote.log.storage.url";
 pub const ENABLE_BY_DEFAULT: &str = "log.remote.storage.enable";
 
 keys! {
-    /// [The bucket](backup.md) that has the backup of the cluster and the older records of tiered topics.
+    /// [The bucket](backup.md) that holds the backup of the cluster and the older records of tiered topics.
     pub struct BucketConfig "Backup and tiered storage" {
         /// The [object store](stores.md) to which all nodes upload records and metadata: Amazon S3
         /// or a compatible store, Azure Blob Storage, Google Cloud Storage, or a shared directory.
@@ -28,8 +28,8 @@ keys! {
         /// means the same as `log.retention.bytes`.
         "log.local.retention.bytes" = "-2": i64 { bytes, at_least(-2), cluster_wide }
 
-        /// Time between two restore points. A restore can lose the records written after the newest
-        /// one. If uploads fail or fall behind, that is more than one interval.
+        /// Time between two restore points. A restore can lose the records written after the newest one. If
+        /// uploads fail or fall behind, a restore can lose more than one interval.
         "remote.copy.interval.ms" = "900000" => copy_interval_ms: i64 { millis, at_least(100), cluster_wide }
 
         /// Time that the bucket keeps a restore point after a newer one is taken. Until then,
@@ -47,8 +47,8 @@ keys! {
         "remote.log.manager.fetch.max.bytes.per.second" = "9223372036854775807" => fetch_rate: i64
             { bytes, at_least(1), cluster_wide }
 
-        /// The address of the store, if it is not the usual one of Amazon, Azure or Google. By default, the variable
-        /// `AWS_ENDPOINT_URL`, `AZURE_STORAGE_ENDPOINT` or `GOOGLE_BASE_URL`.
+        /// The endpoint of the object store, if it is not the standard endpoint of Amazon, Azure or Google. By
+        /// default, the variable `AWS_ENDPOINT_URL`, `AZURE_STORAGE_ENDPOINT` or `GOOGLE_BASE_URL`.
         "rsm.config.endpoint" = null => endpoint: Option<String>
             { form("http://HOST:PORT or https://HOST", check_endpoint), example("https://s3.example.com") }
 
@@ -62,12 +62,12 @@ keys! {
         /// The secret of the access key. By default, the variable `AWS_SECRET_ACCESS_KEY`.
         "rsm.config.secret.access.key" = null => secret_key: Option<Password> { example("the-secret-of-the-key") }
 
-        /// Put the name of the bucket into the host name, and not into the path. An endpoint must then
-        /// contain it.
+        /// Put the name of the bucket into the host name, and not into the path. `rsm.config.endpoint`, if set,
+        /// must then contain the name of the bucket.
         "rsm.config.virtual.hosted.style.request" = "false" => is_virtual_hosted: bool
 
-        /// How S3 encrypts new objects. By default, `aws:kms` if `rsm.config.sse.kms.key.id` is set, or else as the
-        /// bucket says.
+        /// How S3 encrypts new objects. By default, `aws:kms` if `rsm.config.sse.kms.key.id` is set, or else
+        /// the default encryption of the bucket.
         "rsm.config.server.side.encryption" = null => encryption: Option<String>
             { one_of(&["AES256", "aws:kms", "aws:kms:dsse"]), example("aws:kms") }
 

@@ -26,8 +26,8 @@ keys! {
         /// Pause before the cleaner looks for logs again if it found none.
         "log.cleaner.backoff.ms" = "15000" => backoff_ms: i64 { millis, at_least(0), cluster_wide }
 
-        /// Rate at which the scrub reads all logs to verify their checksums; 0 turns it off. After
-        /// each pass, it pauses a hundred times as long as the pass took, but at most a week.
+        /// Rate at which the scrub, a background check, reads all logs to verify their checksums; 0 turns it
+        /// off. After each pass, the scrub pauses a hundred times as long as the pass took, but at most a week.
         /// Damaged records are repaired from other replicas.
         "log.scrub.bytes.per.second" = "8388608" => scrub_bytes_per_second: i64 { bytes, at_least(0), cluster_wide }
     }

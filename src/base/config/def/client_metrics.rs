@@ -11,12 +11,12 @@ keys! {
         /// Prefixes of metric names, or `*` for all.
         "metrics" = "" => metrics: Vec<String>
 
-        /// Interval at which clients send them.
+        /// Interval at which clients send their metrics.
         "interval.ms" = "300000" => interval_ms: i32 { millis, between(100, 3_600_000) }
 
-        /// Conditions that a client must meet, such as `client_id=billing-.*`. Others are
-        /// `client_instance_id`, `client_software_name`, `client_software_version`,
-        /// `client_source_address` and `client_source_port`.
+        /// Conditions that a client must meet, such as `client_id=billing-.*`. The other properties are
+        /// `client_instance_id`, `client_software_name`, `client_software_version`, `client_source_address` and
+        /// `client_source_port`.
         "match" = "" => conditions: Vec<String> { form("property=regular expression", check_conditions) }
     }
 }

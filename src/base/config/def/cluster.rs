@@ -29,9 +29,9 @@ keys! {
         /// It waits longer if the network or a disk has been slow.
         "controller.quorum.request.timeout.ms" = "2000" => controller_quorum_request_timeout_ms: i32 { millis, at_least(100) }
 
-        /// The secret with which nodes prove that they belong to the cluster: at least 16 ASCII
-        /// characters without spaces and slashes. By default, the first node creates one, and
-        /// joining nodes keep it in their data directory.
+        /// The secret with which the nodes of a cluster authenticate each other: at least 16 ASCII characters
+        /// without spaces and slashes. By default, the first node creates one, and joining nodes keep it in
+        /// their data directory.
         "cluster.secret" = null => cluster_secret: Option<Password> { form("at least 16 ASCII characters without spaces and slashes", check_secret), example("correct-horse-battery-staple") }
 
         /// The secret that `cluster.secret` replaces. While it is set, the node works with nodes that
@@ -42,19 +42,19 @@ keys! {
         /// Set it for one start only.
         "security.downgrade.enable" = "false" => security_downgrade_enable: bool
 
-        /// The inter-broker listener. By default the one called PLAINTEXT, or else the first one; a
-        /// secured node keeps the one of its last start. All nodes need a listener of this name.
+        /// The inter-broker listener. By default the one called PLAINTEXT, or else the first one. A secured
+        /// node keeps the inter-broker listener of its last start. All nodes need a listener of this name.
         "inter.broker.listener.name" = null => inter_broker_listener_name: Option<String> { example("PLAINTEXT") }
 
-        /// Number of nodes that vote in the metadata quorum. Three tolerate the loss of one, and five
-        /// the loss of two. A cluster with too few nodes has the next smaller odd number.
+        /// Number of nodes that vote in the metadata quorum. Three voters tolerate the loss of one, and five
+        /// tolerate the loss of two. A cluster with too few nodes uses the next smaller odd number.
         "cluster.voters" = "3" => cluster_voters: i32 { form("1, 3 or 5", check_voters), cluster_wide }
 
         /// Time without an answer after which another node replaces a voter. After a clean shutdown
         /// of the voter, the timeout is ten times as long.
         "cluster.voter.timeout.ms" = "30000" => cluster_voter_timeout_ms: i64 { millis, at_least(1000), cluster_wide }
 
-        /// Move partition leadership to other nodes before this node stops.
+        /// Transfer partition leadership to other nodes before this node stops.
         "controlled.shutdown.enable" = "true" => controlled_shutdown_enable: bool
     }
 }

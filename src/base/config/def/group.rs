@@ -19,8 +19,8 @@ keys! {
         /// Maximum number of members in a group.
         "group.max.size" = "2147483647" => group_max_size: i32 { at_least(1) }
 
-        /// Time after which a silent member of the consumer protocol (`group.protocol=consumer`) is
-        /// removed from its group.
+        /// Time without a heartbeat after which a member of the consumer protocol (`group.protocol=consumer`)
+        /// is removed from its group.
         "group.consumer.session.timeout.ms" = "45000" => group_consumer_session_timeout_ms: i32 { millis, at_least(1) }
 
         /// Interval between the heartbeats of members of the consumer protocol.
@@ -82,7 +82,7 @@ keys! {
         "consumer.heartbeat.interval.ms" = "5000" => heartbeat_interval_ms: i32
             { millis, at_least(1), synonyms(&[same("group.consumer.heartbeat.interval.ms")]) }
 
-        /// Time after which a silent member is removed from the group.
+        /// Time without a heartbeat after which a member is removed from the group.
         "consumer.session.timeout.ms" = "45000" => session_timeout_ms: i32
             { millis, at_least(1), synonyms(&[same("group.consumer.session.timeout.ms")]) }
     }

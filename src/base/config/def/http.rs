@@ -39,15 +39,17 @@ keys! {
         /// Serve the console, the web interface of klamm.
         "console.enable" = "true" => has_console: bool
 
-        /// Refuse every change that is made in the console. The schema registry and the REST proxy
-        /// still accept changes from other clients; ACLs limit those.
+        /// Reject every change that is made in the console. The schema registry and the REST proxy still accept
+        /// changes from other clients; ACLs limit those.
         "console.read.only" = "false" => is_console_read_only: bool
 
-        /// The id of klamm at the identity provider. It turns on [single sign-on](sign-on.md) for the
-        /// console and `klamm login`, on listeners whose `sasl.oauthbearer.expected.audience` has it.
+        /// The OIDC client id of klamm at the identity provider. Setting it turns on
+        /// [single sign-on](sign-on.md) for the console and `klamm login`, on listeners whose
+        /// `sasl.oauthbearer.expected.audience` contains this id.
         "console.oidc.client.id" = null => oidc_client_id: Option<String> { example("klamm") }
 
-        /// The secret of this client, if it has one. It never leaves the nodes.
+        /// The OIDC client secret for `console.oidc.client.id`, if the client has one. It never leaves the
+        /// nodes.
         "console.oidc.client.secret" = null => oidc_client_secret: Option<Password> { example("secret") }
 
         /// The id of a separate client for `klamm login`, if the provider needs one for the device flow. It must
@@ -57,8 +59,8 @@ keys! {
         /// The secret of the client for `klamm login`, if it has one. It never leaves the nodes.
         "console.oidc.device.client.secret" = null => oidc_device_client_secret: Option<Password> { example("secret") }
 
-        /// The address of the console in the browser. The provider must know it as a redirect address.
-        /// Without it, only `klamm login` uses the provider.
+        /// The address of the console in the browser. Register it as a redirect URI at the provider. Without
+        /// it, only `klamm login` uses the provider.
         "console.oidc.redirect.url" = null => oidc_redirect_url: Option<String>
             { form("an https:// URL that ends with /", check_redirect_url), example("https://klamm.example.org/") }
 
@@ -85,8 +87,8 @@ keys! {
         /// credentials.
         "http.allowed.origins" = "" => allowed_origins: Vec<String> { form("origins like https://example.com", origins) }
 
-        /// Largest body of an HTTP request. In a stream of records, this applies to each record.
-        /// Bodies without records have at most 4 MiB, and `socket.request.max.bytes` applies, too.
+        /// Largest body of an HTTP request. In a stream of records, this applies to each record. A body without
+        /// records is limited to 4 MiB. `socket.request.max.bytes` also applies.
         "http.request.max.bytes" = "16777216" => request_max_bytes: i32 { bytes, at_least(1024) }
     }
 }

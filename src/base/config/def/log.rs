@@ -25,16 +25,16 @@ keys! {
         /// keeps the last record of each key. Both can be combined. An empty list keeps everything.
         "log.cleanup.policy" = "delete" => cleanup_policy: Vec<String> { each_of(&["compact", "delete"]), cluster_wide }
 
-        /// Shortest time that records are kept, in hours; −1 is for ever. Used if neither
-        /// `log.retention.ms` nor `log.retention.minutes` is set.
+        /// Shortest time that records are kept, in hours; −1 is no limit. Used if neither `log.retention.ms`
+        /// nor `log.retention.minutes` is set.
         "log.retention.hours" = "168" => retention_hours: i32 { hours, allowed(Allowed::BetweenOr(1, i64::MAX, -1)), shown }
 
-        /// Shortest time that records are kept, in minutes; −1 is for ever. Used if
-        /// `log.retention.ms` is not set.
+        /// Shortest time that records are kept, in minutes; −1 is no limit. Used if `log.retention.ms` is not
+        /// set.
         "log.retention.minutes" = null => retention_minutes: Option<i32> { minutes, example("90"), allowed(Allowed::BetweenOr(1, i64::MAX, -1)) }
 
-        /// Shortest time that records are kept, in milliseconds; −1 is for ever. Takes precedence
-        /// over minutes and hours.
+        /// Shortest time that records are kept, in milliseconds; −1 is no limit. Takes precedence over minutes
+        /// and hours.
         "log.retention.ms" = null => retention_ms: Option<i64>
             { millis, allowed(Allowed::BetweenOr(1, i64::MAX, -1)), cluster_wide, example("604800000") }
 
@@ -66,10 +66,10 @@ keys! {
         /// indexes larger.
         "log.index.interval.bytes" = "4096" => index_interval_bytes: i32 { bytes, at_least(0), cluster_wide }
 
-        /// What waits for the disk. `auto`: consumers and `acks=all` wait until every in-sync replica
-        /// has a record on disk; `acks=1` waits only while the leader is the only one in sync. `on-ack`:
-        /// `acks=1` always waits, too. `background`: nothing waits, as in Kafka, and a power failure
-        /// can lose acknowledged records.
+        /// When klamm waits for an fsync. With `auto`, consumers and producers with `acks=all` wait until every
+        /// in-sync replica has the record on disk. Producers with `acks=1` wait only while the leader is the
+        /// only in-sync replica. With `on-ack`, producers with `acks=1` also always wait. With `background`, no
+        /// client waits for an fsync, as in Kafka, and a power failure can lose acknowledged records.
         "log.flush.policy" = "auto" => flush_policy: Flush { one_of(Flush::WORDS), cluster_wide }
 
         /// Number of new records after which klamm flushes a log to disk.
@@ -125,8 +125,8 @@ keys! {
         /// Time that a deleted segment stays on disk, for reads in progress.
         "log.segment.delete.delay.ms" = "60000" => segment_delete_delay_ms: i64 { millis, at_least(0), cluster_wide }
 
-        /// Time that compaction keeps tombstones and transaction markers. A consumer that needs
-        /// longer for the whole log can miss a deletion.
+        /// Time that compaction keeps tombstones and transaction markers. A consumer that needs longer to read
+        /// the whole log can miss a deletion.
         "log.cleaner.delete.retention.ms" = "86400000" => cleaner_delete_retention_ms: i64 { millis, at_least(0), cluster_wide }
 
         /// Share of a log that must be uncompacted before klamm compacts it. Smaller values save
@@ -159,27 +159,28 @@ keys! {
         /// Threads per data directory that recover logs at start and flush them at stop.
         "num.recovery.threads.per.data.dir" = "2" => num_recovery_threads_per_data_dir: i32 { at_least(1), cluster_wide }
 
-        /// Disk space that klamm keeps free in each data directory, or a twentieth of the file
-        /// system if that is less. With less free space, producers get KAFKA_STORAGE_ERROR; reads,
-        /// commits, deletions and metadata changes continue. 0 uses the whole disk.
+        /// Disk space that klamm keeps free in each data directory, but at most 5 % of the file system. With
+        /// less free space, producers get KAFKA_STORAGE_ERROR, while reads, commits, deletions and metadata
+        /// changes continue. With 0, klamm uses the whole disk.
         "log.dir.min.free.bytes" = "67108864" => dir_min_free_bytes: i64 { bytes, at_least(0), cluster_wide }
 
-        /// Share of each file system, in percent, that expired records must leave free. With less
-        /// free space, retention deletes the oldest of them, even if a group has not read them.
+        /// Minimum free space of each file system, in percent, for keeping expired records that a group has not
+        /// read yet. With less free space, retention deletes the oldest expired records even if they are
+        /// unread.
         "log.retention.unread.min.free.percent" = "15" => unread_min_free_percent: i32 { between(1, 100), cluster_wide }
 
-        /// Time for which `klamm topic restore` can undo the deletion of a topic or of records, or a
-        /// lower retention. The data stays in the trash meanwhile, as long as the disks have 5 % more
-        /// free space than `log.retention.unread.min.free.percent`. 0 turns the trash off.
+        /// Time for which `klamm topic restore` can undo the deletion of a topic, the deletion of records, or a
+        /// reduction of the retention. During this time, the data stays in the trash as long as the disks have
+        /// 5 % more free space than `log.retention.unread.min.free.percent`. 0 turns the trash off.
         "log.trash.retention.ms" = "86400000" => trash_retention_ms: i64 { millis, at_least(0), cluster_wide }
 
-        /// Largest size of the journal in each data directory. One write to
-        /// the journal makes the new records of all partitions durable. klamm creates the file when
-        /// a journal would save many flushes, and uses at most a sixteenth of the free disk space.
-        /// It begins with 64 MiB, and grows if hundreds of partitions use it. 0 means no journal.
+        /// Largest size of the journal in each data directory. One write to the journal makes the new records
+        /// of all partitions durable. klamm creates the file when a journal would save many fsync calls, and
+        /// uses at most a sixteenth of the free disk space. The journal begins with 64 MiB, and grows if
+        /// hundreds of partitions use it. 0 means no journal.
         "log.journal.bytes" = "536870912" => journal_bytes: i64 { bytes, allowed(Allowed::BetweenOr(1 << 20, 1 << 30, 0)), cluster_wide }
 
-        /// Time after its last write that a producer id is remembered, to detect duplicates.
+        /// Time for which klamm keeps the state of a producer id after its last write, to detect duplicates.
         "producer.id.expiration.ms" = "86400000" => producer_id_expiration_ms: i32 { millis, at_least(1), cluster_wide }
     }
 }

@@ -12,8 +12,8 @@ use crate::memory::{self, Share};
 keys! {
     /// Listeners, advertised addresses, and limits for clients.
     pub struct NetworkConfig "Network" {
-        /// Addresses to listen on, as `NAME://host:port`. A host name means all its addresses, an
-        /// empty host or `0.0.0.0` all interfaces, both with IPv4 and IPv6. Port 0 selects a free
+        /// Addresses to listen on, as `NAME://host:port`. A host name stands for all its addresses. An empty
+        /// host or `0.0.0.0` stands for all interfaces. Both forms include IPv4 and IPv6. Port 0 selects a free
         /// port.
         "listeners" = "PLAINTEXT://localhost:9092" => listeners: Vec<String> { form("NAME://host:port", listeners::check_listeners), shown }
 
@@ -29,8 +29,9 @@ keys! {
         "listener.security.protocol.map" = "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT" =>
             listener_security_protocol_map: String { form("NAME:PROTOCOL pairs", listeners::check_protocol_map) }
 
-        /// Further networks from which clients may connect [without authentication](security.md#without-authentication),
-        /// such as `203.0.113.0/24`, or `*` for all. Loopback, private addresses and the node's own subnets always may.
+        /// Additional networks from which clients may connect
+        /// [without authentication](security.md#without-authentication), such as `203.0.113.0/24`, or `*` for
+        /// all. Loopback addresses, private addresses and the node's own subnets are always allowed.
         "anonymous.allowed.networks" = "" => anonymous_allowed_networks: Vec<String>
             { form("IP addresses, networks in CIDR notation, or *", check_networks), example("203.0.113.0/24") }
 
@@ -44,17 +45,16 @@ keys! {
         /// Kernel send buffer per connection; −1 lets the kernel choose.
         "socket.send.buffer.bytes" = "-1" => socket_send_buffer_bytes: i32 { bytes, at_least(-1) }
 
-        /// Kernel receive buffer per connection. −1 lets the kernel choose, or is 1/2048 of the memory if that
-        /// is at most 1 GiB.
+        /// Kernel receive buffer per connection. −1 lets the kernel choose. On a node with at most 1 GiB of
+        /// memory, −1 means 1/2048 of the memory.
         "socket.receive.buffer.bytes" = "-1" => socket_receive_buffer_bytes: i32 { bytes, at_least(-1) }
 
         /// Largest request. klamm closes the connection of a larger one without reading it. The default is
         /// lowered to a quarter of the memory of the machine or its control group.
         "socket.request.max.bytes" = "104857600" => socket_request_max_bytes: i32 { bytes, at_least(1) }
 
-        /// Memory for all requests of clients that are being read or handled. At the limit, requests above
-        /// 16 KiB take turns. −1 is a quarter of the memory of the machine
-        /// or its control group.
+        /// Memory for all requests of clients that are being read or handled. At the limit, requests above 16
+        /// KiB wait for free memory. −1 is a quarter of the memory of the machine or its control group.
         "queued.max.request.bytes" = "-1" => queued_max_request_bytes: i64 { bytes, at_least(-1) }
 
         /// Time after which klamm closes an idle connection; −1 is no limit.

@@ -10,8 +10,8 @@ keys! {
         /// node gets the next free id. It cannot be changed later.
         "node.id" = "1" => node_id: i32 { at_least(0) }
 
-        /// Roles of the node. With `controller` alone, it holds no partitions and is preferred as a
-        /// voter. With `broker` alone, it never votes.
+        /// Roles of the node. A node with only `controller` holds no partitions, and is preferred as a voter of
+        /// the metadata quorum. A node with only `broker` is never a voter.
         "process.roles" = "broker,controller" => process_roles: Vec<String> { form("broker, controller, or both", check_roles) }
 
         /// Rack or zone of the node. Replicas are spread across racks, and clients see it in the
@@ -26,8 +26,9 @@ keys! {
         "log.dirs" = null => log_dirs: Option<Vec<String>>
             { form("paths", some_element), paths, example("/mnt/disk1/klamm,/mnt/disk2/klamm") }
 
-        /// Longest time that a clean stop waits for pending requests. A leader waits half of it for a follower
-        /// to catch up; records with `acks=1` that none has copied by then may be lost.
+        /// Longest time that a controlled shutdown waits for pending requests. A leader waits up to half of
+        /// this time for a follower to catch up. Records written with `acks=1` may be lost if no follower has
+        /// copied them by then.
         "shutdown.timeout.ms" = "30000" => shutdown_timeout_ms: i64 { millis, at_least(0) }
 
         /// Address for metrics and health checks, as `host:port`. Not served by default.

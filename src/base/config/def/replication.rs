@@ -22,7 +22,8 @@ keys! {
         /// Longest time that a leader sends nothing to a follower while there are no new records.
         "replica.fetch.wait.max.ms" = "500" => replica_fetch_wait_max_ms: i32 { millis, at_least(0) }
 
-        /// Has no effect: a leader sends records at once.
+        /// Has no effect, because a leader sends new records to its followers at once. klamm warns if it is set
+        /// to another value than the default.
         "replica.fetch.min.bytes" = "1": i32 { bytes, at_least(0) }
 
         /// Maximum bytes of one partition in a message to a follower. A larger first batch is sent
@@ -33,8 +34,8 @@ keys! {
         /// the ISR have a separate limit of the same size. A node with little memory uses less.
         "replica.fetch.response.max.bytes" = "10485760" => replica_fetch_response_max_bytes: i32 { bytes, at_least(0) }
 
-        /// Connections over which a follower copies from each leader, at most 16. By default, one for every four
-        /// processors. Each log directory gets at least one.
+        /// Connections over which a follower copies from each leader, at most 16. By default, one for every
+        /// four CPU cores. Each log directory gets at least one.
         "num.replica.fetchers" = null => num_replica_fetchers: Option<i32> { at_least(1), cluster_wide, example("4") }
 
         /// Pause of a follower before it fetches a partition again after an error.
@@ -55,8 +56,8 @@ keys! {
         "follower.replication.throttled.rate" = "9223372036854775807" => follower_throttled_rate: i64
             { bytes, at_least(0), cluster_wide }
 
-        /// Bytes per second into, and out of, each node for replicas that a reassignment adds, until
-        /// they are in sync. Records that are produced during the move do not count.
+        /// Bytes per second into, and out of, each node for replicas that a reassignment adds, until they are
+        /// in sync. Records that are produced during the reassignment do not count.
         "reassignment.throttled.rate" = null => reassignment_throttled_rate: Option<i64>
             { bytes, at_least(1), cluster_wide, example("104857600") }
 
@@ -73,8 +74,8 @@ keys! {
         "replica.high.watermark.checkpoint.interval.ms" = "5000" => replica_high_watermark_checkpoint_interval_ms: i64
             { millis, at_least(1) }
 
-        /// Move the leadership of each partition back to its preferred replica, the first one in
-        /// its list, every `leader.imbalance.check.interval.seconds`.
+        /// Transfer the leadership of each partition back to its preferred replica, the first one in its list,
+        /// every `leader.imbalance.check.interval.seconds`.
         "auto.leader.rebalance.enable" = "true" => auto_leader_rebalance_enable: bool
 
         /// Interval of the checks for `auto.leader.rebalance.enable`.
@@ -83,9 +84,9 @@ keys! {
         /// Interval of a broker's heartbeats to the controller.
         "broker.heartbeat.interval.ms" = "500" => broker_heartbeat_interval_ms: i32 { millis, at_least(1) }
 
-        /// Time without a heartbeat after which the controller fences a broker. If the broker's
-        /// process has ended, it is fenced at once. A leader that cannot advance its high watermark
-        /// hands over leadership after twice this time.
+        /// Time without a heartbeat after which the controller fences a broker. If the broker's process has
+        /// ended, it is fenced at once. A leader that cannot advance its high watermark transfers its
+        /// leadership after twice this time.
         "broker.session.timeout.ms" = "3000" => broker_session_timeout_ms: i32 { millis, at_least(1) }
 
         /// Time that a disk operation may hang before the node resigns as active controller and as

@@ -78,7 +78,7 @@ keys! {
         /// Longest time that an acknowledgement waits until it is stored.
         "share.coordinator.write.timeout.ms" = "5000" => write_timeout_ms: i32 { millis, at_least(1) }
 
-        /// The names of dead-letter topics must begin with this text.
+        /// The names of dead-letter topics must begin with this prefix.
         "errors.deadletterqueue.topic.name.prefix" = "dlq." => dead_letter_prefix: String { cluster_wide }
 
         /// Whether klamm creates a missing dead-letter topic.
@@ -92,7 +92,7 @@ keys! {
         /// Interval between the heartbeats of members.
         "share.heartbeat.interval.ms" = "5000" => heartbeat_interval_ms: i32 { millis, at_least(1), synonyms(&[same("group.share.heartbeat.interval.ms")]) }
 
-        /// Time after which a silent member is removed from the group.
+        /// Time without a heartbeat after which a member is removed from the group.
         "share.session.timeout.ms" = "45000" => session_timeout_ms: i32 { millis, at_least(1), synonyms(&[same("group.share.session.timeout.ms")]) }
 
         /// Time that a member has to acknowledge a record. After that, the record is delivered
@@ -106,9 +106,9 @@ keys! {
         /// archived. The last batch may exceed it.
         "share.partition.max.record.locks" = "2000" => partition_max_record_locks: i32 { between(100, 10_000), synonyms(&[same("group.share.partition.max.record.locks")]) }
 
-        /// Where the group begins in a topic that it has not read yet. If not set, it begins at the
-        /// first record of a partition that no other group has read, and otherwise at the end.
-        /// Partitions that are added later are always read from their first record.
+        /// Where the group begins in a topic that it has not read yet. If not set, the group begins at the
+        /// first record of a partition that no other group has read. In all other partitions, it begins at the
+        /// end. Partitions that are added later are always read from their first record.
         "share.auto.offset.reset" = null => auto_offset_reset: Option<OffsetReset> { form("latest, earliest, or by_duration: and an ISO 8601 duration", OffsetReset::check), example("earliest") }
 
         /// With `read_committed`, records of a transaction are delivered only if it was committed.
@@ -136,9 +136,9 @@ keys! {
         /// only say where the record is. Needs `errors.deadletterqueue.topic.name`.
         "errors.deadletterqueue.copy.record.enable" = "false" => copies_dead_letters: bool
 
-        /// The principal that configured the dead-letter topic. Its ACLs apply when the broker
-        /// writes dead letters; those of its groups only deny. Only the broker sets this config. It is empty for a super user, and
-        /// without an authorizer.
+        /// The principal that configured the dead-letter topic. The ACLs of this principal apply when the
+        /// broker writes dead letters. Allow ACLs of its groups do not count, but deny ACLs do. Only the broker
+        /// sets this config. It is empty for a super user, and without an authorizer.
         "errors.deadletterqueue.owner" = "" => dead_letter_owner: String
     }
 }

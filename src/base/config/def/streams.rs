@@ -59,7 +59,7 @@ keys! {
         /// Interval between the heartbeats of members.
         "streams.heartbeat.interval.ms" = "5000" => heartbeat_interval_ms: i32 { millis, at_least(1), synonyms(&[same("group.streams.heartbeat.interval.ms")]) }
 
-        /// Time after which a silent member is removed from the group.
+        /// Time without a heartbeat after which a member is removed from the group.
         "streams.session.timeout.ms" = "45000" => session_timeout_ms: i32 { millis, at_least(1), synonyms(&[same("group.streams.session.timeout.ms")]) }
 
         /// Time that an empty group waits for more members before it assigns tasks.

@@ -47,7 +47,7 @@ keys! {
         /// The certificate authorities in PEM form, instead of a trust store.
         "ssl.truststore.certificates" = null => ssl_truststore_certificates: Option<Password> { cluster_wide, example("-----BEGIN CERTIFICATE-----") }
 
-        /// Whether clients must show a certificate. With `requested`, a client without one is
+        /// Whether clients must present a certificate. With `requested`, a client without one is
         /// `User:ANONYMOUS`.
         "ssl.client.auth" = "none" => ssl_client_auth: ClientAuth { one_of(ClientAuth::WORDS), cluster_wide }
 

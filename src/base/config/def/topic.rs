@@ -106,19 +106,20 @@ keys! {
         "compression.zstd.level" = "3": i32
             { between(-131_072, 22), synonyms(&[same("compression.zstd.level")]) }
 
-        /// Time that compaction keeps tombstones and transaction markers. A consumer that needs
-        /// longer for the whole log can miss a deletion.
+        /// Time that compaction keeps tombstones and transaction markers. A consumer that needs longer to read
+        /// the whole log can miss a deletion.
         "delete.retention.ms" = "86400000" => delete_retention_ms: i64
             { millis, at_least(0), synonyms(&[same("log.cleaner.delete.retention.ms")]) }
 
-        /// Time that a deleted segment stays on disk, for reads in progress. It goes sooner if the disk is nearly full.
+        /// Time that a deleted segment stays on disk, for reads in progress. It is removed sooner if the disk
+        /// is nearly full.
         "file.delete.delay.ms" = "60000" => file_delete_delay_ms: i64
             { millis, at_least(0), synonyms(&[same("log.segment.delete.delay.ms")]) }
 
-        /// What waits for the disk. `auto`: consumers and `acks=all` wait until every in-sync replica
-        /// has a record on disk; `acks=1` waits only while the leader is the only one in sync. `on-ack`:
-        /// `acks=1` always waits, too. `background`: nothing waits, as in Kafka, and a power failure
-        /// can lose acknowledged records.
+        /// When klamm waits for an fsync. With `auto`, consumers and producers with `acks=all` wait until every
+        /// in-sync replica has the record on disk. Producers with `acks=1` wait only while the leader is the
+        /// only in-sync replica. With `on-ack`, producers with `acks=1` also always wait. With `background`, no
+        /// client waits for an fsync, as in Kafka, and a power failure can lose acknowledged records.
         "flush" = "auto" => flush: Flush { one_of(Flush::WORDS), synonyms(&[same("log.flush.policy")]) }
 
         /// Number of new records after which klamm flushes a log to disk.
@@ -212,9 +213,9 @@ keys! {
         /// Size of a partition above which klamm deletes its oldest segments; −1 is no limit.
         "retention.bytes" = "-1" => retention_bytes: i64 { bytes, synonyms(&[same("log.retention.bytes")]) }
 
-        /// Shortest time that records are kept, after both their timestamp and their arrival; −1 is
-        /// for ever. If neither the topic nor the brokers set it, records also stay while a group
-        /// has to read them and the disks have spare space.
+        /// Shortest time that records are kept, counted from their timestamp or their arrival, whichever is
+        /// later; −1 is no limit. If neither the topic nor the brokers set it, klamm also keeps expired records
+        /// that a group has not read yet, as long as the disks have enough free space.
         "retention.ms" = "604800000" => retention_ms: i64 {
             millis, at_least(-1),
             synonyms(&[

@@ -201,12 +201,12 @@ error: num.partitions: `0` is not allowed: value must be at least 1
   |                  ^
   = help: allowed values of num.partitions: at least 1
 
-error: unknown key `num.partition`
+error: unknown config `num.partition`
   --> klamm.toml:2:1
   |
 2 | num.partition = 168
   | ^^^^^^^^^^^^^
-  = help: the nearest key is `num.partitions`
+  = help: the closest match is `num.partitions`
 
 error: log.segment.bytes: expected a size such as 1048576, \"512KiB\", \"1GiB\" or \"10MB\", or a plain number of bytes
   --> klamm.toml:5:17
@@ -222,12 +222,12 @@ error: log.cleanup.policy: `squash` is not allowed: string must be one of: compa
   |                  ^^^^^^^^^^^^^^^^^^^^^
   = help: allowed values of log.cleanup.policy: any of compact, delete
 
-error: unknown key `log.node.id`
+error: unknown config `log.node.id`
   --> klamm.toml:7:1
   |
 7 | node.id = 8
   | ^^^^^^^
-  = help: `node.id` is a key, but here it belongs to the table above it; move it before the first table
+  = help: `node.id` is a config, but here it belongs to the table above it; move it before the first table
 "
     );
 }
@@ -277,9 +277,9 @@ fn type_errors_name_the_expected_type() {
         ),
         (
             "num.network.threads = 8",
-            "unknown key `num.network.threads`",
+            "unknown config `num.network.threads`",
         ),
-        ("retention.ms = 8", "unknown key `retention.ms`"),
+        ("retention.ms = 8", "unknown config `retention.ms`"),
         (
             "'num.partitions' = 1\nnum.partitions = 2",
             "num.partitions is set twice",
@@ -333,9 +333,9 @@ error: node.id: `one` is not a whole number of 32 bits
  --> environment variable KLAMM_NODE_ID
  = help: allowed values of node.id: at least 0
 
-error: unknown key `num.partition`
+error: unknown config `num.partition`
  --> environment variable KLAMM_NUM_PARTITION
- = help: the nearest key is `num.partitions`
+ = help: the closest match is `num.partitions`
 
 error: `num.partitions` has no value
  --> command line: --set num.partitions
@@ -345,9 +345,9 @@ error: log.retention.ms: expected a duration such as \"30s\", \"1h30m\", \"7d\",
  --> command line: --set log.retention.ms=1x
  = help: allowed values of log.retention.ms: at least 1, or -1
 
-error: unknown key `nod.id`
+error: unknown config `nod.id`
  --> command line: --set nod.id=5
- = help: the nearest key is `node.id`
+ = help: the closest match is `node.id`
 ";
     assert_eq!(told, expected);
 }

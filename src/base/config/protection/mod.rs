@@ -242,9 +242,9 @@ impl Protection {
         match &self.losses(last, Standard::LastStart)[..] {
             [] => Ok(()),
             losses => Err(format!(
-                "this node would be more open than at its last start: {}\n \
+                "this node would be less secure than at its last start: {}\n \
                  = help: start it with its configuration (--config FILE), or restore the directory `security` of --secure. After a restore from a bucket, add --secure --secret-file FILE\n \
-                 = help: to open it on purpose, set the new values explicitly, or start it once with --set {DOWNGRADE}=true",
+                 = help: to lower its security on purpose, set the new values explicitly, or start it once with --set {DOWNGRADE}=true",
                 listed(losses)
             )),
         }

@@ -30,7 +30,7 @@ pub fn handle(
     }
     if cx.session.may_have_groups() {
         // The token would have no groups, so it would escape the denials of present and later ones.
-        info!(principal = %cx.session.principal(), "refused a delegation token, because groups apply to this login");
+        info!(principal = %cx.session.principal(), "refused to create a delegation token, because group ACLs apply to this user");
         return Reply::Now(refused(ErrorCode::DelegationTokenRequestNotAllowed));
     }
     if let Some(owner) = other_owner(cx, &request)

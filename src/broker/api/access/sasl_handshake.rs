@@ -45,7 +45,7 @@ pub fn handle(cx: &Context, request: SaslHandshakeRequest) -> Reply<SaslHandshak
                 refuse(
                     &session,
                     "SASL",
-                    "the client wants a mechanism that is not in sasl.enabled.mechanisms",
+                    "the client requested a SASL mechanism that is not in sasl.enabled.mechanisms",
                 )
                 .await;
                 refused(ErrorCode::UnsupportedSaslMechanism).with_mechanisms(names)

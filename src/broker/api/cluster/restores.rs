@@ -35,7 +35,7 @@ pub mod begin {
         });
         let begun = match admitted {
             Ok(_) if request.source == AUDIT && !cx.session.may(Read, Topic, AUDIT) => {
-                let why = format!("A restore of {AUDIT} needs a rule that allows reading it.");
+                let why = format!("A restore of {AUDIT} needs an ACL that allows reading it.");
                 return Reply::Now(refused(ApiError::new(ErrorCode::PolicyViolation, why)));
             }
             Ok(restores) => restores.begin(cx.session.controller(), request),

@@ -167,8 +167,7 @@ impl Current {
         }
         let text = owner.to_string();
         if text.len() > OWNER_BYTES {
-            let message = "The groups of this user are too many to store with the dead letters. \
-                           Set them up as another user.";
+            let message = "This user belongs to too many groups to be stored as the owner of the dead letters. Configure the dead-letter topic as another user.";
             return Err(ApiError::new(ErrorCode::InvalidConfig, message));
         }
         Ok(Some(text))
@@ -181,15 +180,14 @@ fn check_topic(
     owner: &Owner,
     name: &str,
 ) -> Result<(), ApiError> {
-    const RULE: &str = "Dead letters are written with the rights of the user who sets them up.";
+    const RULE: &str = "Dead letters are written with the permissions of the user who configures the dead-letter topic.";
     if let Err(code) = session.check(Write, Topic, name) {
         let message = format!("{RULE} This user may not write to the dead-letter topic.");
         return Err(ApiError::new(code, message));
     }
     if !owner.may(authorizer, Write, Topic, name) {
         let message = format!(
-            "{RULE} The rights of its groups end with its token, so {} needs rules of its own: \
-             to write to the dead-letter topic, and to read the topics of the group.",
+            "{RULE} Allow ACLs of the user's groups do not count, because the user may leave a group. {} needs its own ACLs to write to the dead-letter topic and to read the topics of the share group.",
             owner.principal
         );
         return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, message));

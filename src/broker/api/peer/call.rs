@@ -36,13 +36,13 @@ pub(super) fn answer(session: &Session, id: BrokerId, address: &Address, is_prov
     let recall = broker.peers.recall();
     let consequence = match recall.on_call(caller, address, broker.has_topics()) {
         Reaction::Ignore | Reaction::Rejoin => return,
-        Reaction::Report => "The records of this node are not in that cluster.",
+        Reaction::Report => "The other cluster does not have the records of this node.",
         Reaction::Hold => "This node creates no topics meanwhile.",
     };
     // The advice names no address: the caller may be an attacker's.
     let concern = Concern {
         problem: format!(
-            "This node is a cluster of its own, but another cluster expects its node {id} here, and calls from {}. {consequence}",
+            "This node forms a separate cluster, but another cluster expects its node {id} at this address, and connects from {}. {consequence}",
             session.peer.ip().to_canonical()
         ),
         advice: format!(

@@ -73,7 +73,7 @@ async fn admit(
     let broker = &session.broker;
     let invalid = |message: &str| (ErrorCode::InvalidRequest, message.to_owned());
     let Some(origin) = origin(session) else {
-        let message = "nodes on other machines, and all nodes of a cluster with an authorizer, need the cluster secret: use --secret-file FILE or the key cluster.secret. `klamm cluster token --to FILE` on a running node writes the file";
+        let message = "nodes on other machines, and all nodes of a cluster with an authorizer, need the cluster secret: use --secret-file FILE or the config cluster.secret. `klamm cluster token --to FILE` on a running node writes the file";
         return Err((ErrorCode::ClusterAuthorizationFailed, message.into()));
     };
     if let Some(objection) = broker.peers.recall().objection() {
@@ -132,9 +132,10 @@ fn check_protection(broker: &Broker, request: &JoinClusterRequest) -> Result<(),
     }
     let checked = match Protection::parse(&request.protection) {
         Some(joining) => broker.check_protection_of(&joining),
-        None if broker.protection().is_secured() => {
-            Err("the cluster is secured, and the node has not said how it is secured itself".into())
-        }
+        None if broker.protection().is_secured() => Err(
+            "the cluster is secured, and the joining node has not reported its security configs"
+                .into(),
+        ),
         None => Ok(()),
     };
     checked.map_err(|why| (ErrorCode::PolicyViolation, why))

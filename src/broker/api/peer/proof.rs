@@ -29,7 +29,9 @@ pub fn handle(cx: &Context, request: PeerProofRequest) -> Reply<PeerProofRespons
     let is_foreign = !request.cluster_id.is_empty() && peers.is_other_cluster(&request.cluster_id);
     let Some((greeting, secret, purpose)) = proven.filter(|_| !is_foreign) else {
         if !cx.session.is_first_refusal() {
-            return Reply::Close("another wrong proof of the cluster secret");
+            return Reply::Close(
+                "another node authentication failed because of a wrong cluster secret",
+            );
         }
         match address.filter(|_| is_foreign && request.expected_id >= 0) {
             Some(address) => {

@@ -12,7 +12,7 @@ pub fn handle(cx: &Context, request: QuorumMessageRequest) -> Reply<QuorumMessag
         return Reply::Close("a message of the metadata quorum from a client");
     };
     if !cx.broker().peers.is_current(node.id, node.process_id) {
-        return Reply::Close("another process has become this node");
+        return Reply::Close("another process has registered with the id of this node");
     }
     let port = cx.broker().controller.quorum().clone();
     Reply::later(async move {

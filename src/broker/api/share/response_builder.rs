@@ -59,7 +59,7 @@ pub(super) fn dead_letter_denial(session: &Session, config: &ShareGroupConfig) -
         return None;
     }
     let code = session.check(Write, Topic, topic).err()?;
-    let message = "An ACL denies this user to write to the group's dead-letter topic.";
+    let message = "An ACL denies this user write access to the group's dead-letter topic.";
     Some(ApiError::new(code, message))
 }
 

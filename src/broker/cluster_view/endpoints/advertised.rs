@@ -46,7 +46,7 @@ impl Advertised {
         let is_moved = new.iter().any(|one| one.name == own.name && one != own);
         is_moved.then(|| {
             format!(
-                "the other nodes use the listener {}, so its address can change only with a restart; name only other listeners",
+                "the other nodes use the listener {}, so its address can change only with a restart; specify only other listeners",
                 own.name
             )
         })

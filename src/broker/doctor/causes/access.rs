@@ -36,7 +36,7 @@ pub fn closed(why: Closing, cause: &str, protocol: Protocol) -> Finding {
             "The client must trust the broker's certificate authority, and connect to a name in its certificate. With ssl.client.auth=required, it needs a certificate, too."
         }
         Closing::LargeRequest => {
-            "Send smaller requests, or raise socket.request.max.bytes. If the program is no Kafka client, correct its port."
+            "Send smaller requests, or raise socket.request.max.bytes. If the program is not a Kafka client, correct its port."
         }
         Closing::ExpensiveRequest => {
             "Put fewer topics, partitions or groups into each request, or give the node more memory."
@@ -45,11 +45,11 @@ pub fn closed(why: Closing, cause: &str, protocol: Protocol) -> Finding {
             "`klamm cluster api-versions` lists the requests that the broker understands."
         }
         Closing::OldVersion => {
-            "Upgrade the client, or remove a setting that pins its protocol version. Kafka 4 has removed these versions, too."
+            "Upgrade the client, or remove the config that pins its protocol version. Kafka 4 has removed these versions, too."
         }
         Closing::NewVersion => "Set the client to an older protocol version, or upgrade klamm.",
         Closing::ExpiredLogin => {
-            "Use a client that can log in again on an open connection, or raise connections.max.reauth.ms."
+            "Use a client that supports re-authentication (KIP-368), or raise connections.max.reauth.ms."
         }
         Closing::PublicAddress => {
             "If you do not know this client, close the port in your firewall. Otherwise secure the listener, or add the client's network to anonymous.allowed.networks."
@@ -104,7 +104,7 @@ pub fn denied(
 ) -> Finding {
     let option = |word: &str| word.to_lowercase().replace('_', "-");
     let cause = format!(
-        "it lacks the right {} on the {}",
+        "it lacks the permission {} on the {}",
         operation.name(),
         option(kind.name()).replace('-', " ")
     );
@@ -173,13 +173,13 @@ fn about(groups: &Groups) -> String {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    format!(" A rule for Group:NAME works, too; the groups in its token are {named}{more}.")
+    format!(" An ACL for Group:NAME also works; the groups in its token are {named}{more}.")
 }
 
 /// `quota` is the name of its config.
 pub fn throttled(quota: &str, pause: Duration) -> Finding {
     let cause = format!(
-        "it exceeds its quota {quota}, and last had to pause for {} ms",
+        "it exceeds its quota {quota}, and was last throttled for {} ms",
         pause.as_millis()
     );
     let advice = format!(

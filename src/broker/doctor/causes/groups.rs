@@ -78,7 +78,7 @@ pub fn refused_join(
         ),
         (InvalidGroupId, _) => refused("its group id is empty", "Set group.id in the client."),
         (InvalidRegularExpression, _) => refused(
-            "its pattern of topics is invalid",
+            "its topic pattern is invalid",
             "Write the pattern in the syntax of RE2.",
         ),
         (
@@ -109,8 +109,8 @@ pub fn refused_heartbeat(code: ErrorCode) -> Option<Finding> {
 }
 
 pub fn removed_by_restore() -> Finding {
-    let cause = "the restore of a topic made its subscribers join again";
-    let advice = "They continue at the restored offsets.";
+    let cause = "a topic was restored, so its subscribers had to rejoin the group";
+    let advice = "The consumers continue at the restored offsets.";
     Finding::new(Kind::MemberRemoved, cause, advice).severity(Severity::Note)
 }
 
@@ -131,7 +131,7 @@ pub fn refused_commit(is_member: bool, code: ErrorCode) -> Option<Finding> {
             POLL_SOONER,
         ),
         UnknownMemberId => refused(
-            "the group has members, and this client is none of them",
+            "the group has members, and this client is not one of them",
             "A consumer that assigns partitions itself needs its own group.id. One that has subscribed may have left after max.poll.interval.ms. To reset offsets, stop the members first.",
         ),
         IllegalGeneration | RebalanceInProgress => refused(
@@ -146,7 +146,7 @@ pub fn refused_commit(is_member: bool, code: ErrorCode) -> Option<Finding> {
             "Commit less metadata, or raise offset.metadata.max.bytes on the brokers.",
         ),
         UnknownTopicOrPartition | UnknownTopicId => refused(
-            "it names a topic or partition that does not exist",
+            "it specifies a topic or partition that does not exist",
             "Correct the partitions in the client. If a topic was deleted, restart the client.",
         ),
         InvalidRecordState => refused(

@@ -101,7 +101,7 @@ impl Rejection<'_> {
             ),
             InvalidRecord if fault == Some(RecordFault::Schema) => rejected(
                 "a record has no registered schema of this topic, and the topic validates schemas",
-                "Write with a serializer of the schema registry. The topic's confluent.key.schema.validation and confluent.value.schema.validation switch the check.",
+                "Write with a serializer of the schema registry. The topic's confluent.key.schema.validation and confluent.value.schema.validation turn the check on and off.",
             ),
             MessageTooLarge => rejected(
                 &format!("a batch of {} is too large for the topic's max.message.bytes", bytes()),
@@ -140,7 +140,7 @@ impl Rejection<'_> {
             )
             .only_from(PASSING_RECORDS),
             KafkaStorageError | NotEnoughReplicas => rejected(&told(), "`klamm cluster status` says what to do."),
-            RequestTimedOut if !message.is_empty() => rejected(&told(), "The records are lost if this lasts for the client's delivery.timeout.ms.").only_from(PASSING_RECORDS),
+            RequestTimedOut if !message.is_empty() => rejected(&told(), "The records are lost if the problem lasts for the client's delivery.timeout.ms.").only_from(PASSING_RECORDS),
             PolicyViolation | InvalidTopicException => rejected(&told(), "Write to another topic."),
             InvalidRequiredAcks => rejected("its acks is invalid", "Set acks to 0, 1 or all. Transactions need all."),
             InvalidRecord | CorruptMessage | UnsupportedCompressionType | UnsupportedForMessageFormat => {
@@ -207,24 +207,24 @@ pub fn out_of_range(
     let finding = if offset == 0 && log.start > 0 {
         // Many programs mean the first record with this offset.
         let cause = format!(
-            "it wanted offset 0 of partition {partition}, which now begins at {}",
+            "it requested offset 0 of partition {partition}, which now begins at {}",
             log.start
         );
         let advice = "With auto.offset.reset=earliest, the client reads all records that exist. With latest, it skips them; seek to the beginning instead.";
         Finding::new(Kind::OffsetOutOfRange, cause, advice).severity(Severity::Note)
     } else if (0..log.start).contains(&offset) {
         let cause = format!(
-            "it wanted offset {offset} of partition {partition}, which is deleted, so it misses {} or more",
+            "it requested offset {offset} of partition {partition}, which is deleted, so it misses {} or more",
             plural(log.start - offset, "record")
         );
-        let advice = "The client continues as its auto.offset.reset says: with latest, it skips the remaining records, too. Raise the topic's retention.ms or retention.bytes.";
+        let advice = "The client continues according to its auto.offset.reset: with latest, it skips the remaining records, too. Raise the topic's retention.ms or retention.bytes.";
         Finding::new(Kind::OffsetOutOfRange, cause, advice).named("deleted")
     } else if offset > log.end {
         let cause = format!(
-            "it wanted offset {offset} of partition {partition}, which ends at {}",
+            "it requested offset {offset} of partition {partition}, which ends at {}",
             log.end
         );
-        let advice = "The offset may be that of another cluster, or of a deleted topic with this name. The client continues as its auto.offset.reset says.";
+        let advice = "The offset may be that of another cluster, or of a deleted topic with this name. The client continues according to its auto.offset.reset.";
         Finding::new(Kind::OffsetOutOfRange, cause, advice)
     } else {
         return None;

@@ -28,7 +28,7 @@ pub fn refused(id: &str, code: ErrorCode) -> Option<Finding> {
         InvalidProducerIdMapping => Finding::new(
             Kind::TransactionRefused,
             "the coordinator no longer knows its producer id",
-            "Create a new producer. An idle one is forgotten after the broker's transactional.id.expiration.ms.",
+            "Create a new producer. An idle transactional id expires after the broker's transactional.id.expiration.ms.",
         ),
         InvalidTxnState | TransactionAbortable => Finding::new(
             Kind::TransactionRefused,

@@ -139,7 +139,7 @@ pub(super) async fn report_unpublished(broker: &Broker) {
         {
             let concern = Concern {
                 problem: format!(
-                    "Node {} deletes no old records, because it does not know the retention settings of {}.",
+                    "Node {} deletes no old records, because it does not know the retention configs of {}.",
                     broker.id,
                     list(&nodes)
                 ),
@@ -189,7 +189,7 @@ fn concern(id: BrokerId, difference: &Difference, image: &MetadataImage) -> Conc
     // During a rolling change, the agreed value may be the old one. A dynamic default with it would
     // override the new files for ever.
     let mut advice = if difference.dynamic_on.is_empty() {
-        "If you are changing this setting, finish the restarts. Otherwise, give all nodes the same \
+        "If you are changing this config, finish the restarts. Otherwise, give all nodes the same \
          value in their configuration, and restart them one after the other."
             .to_owned()
     } else {

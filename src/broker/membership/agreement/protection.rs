@@ -30,9 +30,9 @@ fn objection(node: &Protection, others: &[Protection]) -> Result<(), String> {
     match &node.losses_against_all(others)[..] {
         [] => Ok(()),
         losses => Err(format!(
-            "this node would be more open than the other nodes, and would open the whole cluster: {}\n \
-             = help: give it the security keys of the other nodes with --config FILE or --set KEY=VALUE, and --secure if they were created with it\n \
-             = help: to open the cluster on purpose, start this node once with --set {DOWNGRADE}=true",
+            "this node would be less secure than the other nodes, and would weaken the security of the whole cluster: {}\n \
+             = help: give it the security configs of the other nodes with --config FILE or --set KEY=VALUE, and --secure if they were created with it\n \
+             = help: to lower the cluster's security on purpose, start this node once with --set {DOWNGRADE}=true",
             listed(losses)
         )),
     }
@@ -78,11 +78,11 @@ pub(super) fn report(broker: &Broker, image: &MetadataImage) {
     let id = broker.id;
     let concern = Concern {
         problem: format!(
-            "Node {id} is more open than node {other}: {}.",
+            "Node {id} is less secure than node {other}: {}.",
             listed(&losses)
         ),
         advice: format!(
-            "A cluster is as open as its most open node. Give node {id} the security keys of node {other}, and restart it."
+            "A cluster is only as secure as its least secure node. Give node {id} the security configs of node {other}, and restart it."
         ),
     };
     if broker.concerns().raise(LESS_SECURE, "", concern.clone()) {

@@ -22,11 +22,11 @@ pub(super) fn of_transfers(broker: &Broker, waiting: Vec<TopicPartition>) {
     let own = broker.id;
     let concern = waiting.iter().min().map(|first| Concern {
         problem: format!(
-            "Node {own} cannot hand over {}: no successor catches up with it.",
+            "Node {own} cannot transfer the leadership of {}: no follower catches up with it.",
             some_partitions(first, waiting.len())
         ),
         advice: format!(
-            "Planned changes of these leaders wait, and a stop of node {own} may lose records that were written with acks=1. Check the network and the disks of its followers, or slow the producers down."
+            "Planned leadership transfers are delayed, and a stop of node {own} may lose records that were written with acks=1. Check the network and the disks of its followers, or slow the producers down."
         ),
     });
     replace(
@@ -62,7 +62,7 @@ pub(super) fn of_followers(broker: &Broker, unreached: &[BrokerId], followers: &
         let concern = match follower.is_left_out() {
             true => Concern {
                 problem: format!("Node {id} is a slow follower: it needs {ms} ms to confirm a write of node {own}. It stays out of every ISR that is large enough without it."),
-                advice: format!("{check} The node joins again by itself when it is fast."),
+                advice: format!("{check} The node rejoins the ISR automatically when it is fast enough."),
             },
             false => Concern {
                 problem: format!("Node {id} is a slow follower: it delays each write with acks=all to node {own} by {ms} ms, and producers may queue for much longer."),

@@ -363,7 +363,7 @@ fn concern(
     let advice = match error {
         _ if !has_others => restore,
         MendError::NoCopy(_) => format!(
-            "Start the other nodes with replicas of {name}; the repair then continues by itself. If no node has an intact copy: {restore} Without a backup, `klamm topic delete-records` can give up the records up to the end of the damage."
+            "Start the other nodes with replicas of {name}; the repair then continues by itself. If no node has an intact copy: {restore} Without a backup, `klamm topic delete-records` can discard the records up to the end of the damage."
         ),
         MendError::Rewrite(CleanError::Refused { .. }) => format!(
             "Make room for a copy of the file on node {own}; the repair then continues by itself."

@@ -150,7 +150,8 @@ fn concern(own: BrokerId, partition: &Partition) -> Option<Concern> {
             dir.display()
         )
     } else {
-        "It continues by itself after the repair, so start the other nodes with replicas.".into()
+        "The partition is served again after the repair, so start the other nodes with replicas."
+            .into()
     };
     // A coordinator cannot load its state past the damage, so the setting would not help.
     let advice = if partition.is_offline() && coordinator_topics::content(&name.topic).is_none() {

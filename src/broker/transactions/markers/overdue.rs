@@ -62,7 +62,7 @@ impl Overdue<'_> {
                 .and_then(|it| Some(image.trash().renaming(it)?.name()))
             {
                 Some(name) => format!(
-                    "The partition belongs to the deleted topic {name}. Start its replicas, or give the topic up with 'klamm topic delete {name} --deleted --permanent'. The transactions then end by themselves."
+                    "The partition belongs to the deleted topic {name}. Start its replicas, or delete the topic permanently with 'klamm topic delete {name} --deleted --permanent'. The transactions then end by themselves."
                 ),
                 None => format!(
                     "Check with 'klamm topic describe {}' that the partition has a leader and enough in-sync replicas, and that node {id} can connect to the leader. The transactions then end by themselves.",

@@ -63,7 +63,7 @@ impl Broker {
         }
         let image = self.metadata.image().clone();
         if target.ids.iter().any(|id| image.is_source_of_restore(*id)) {
-            let why = "A restore is reading the topic. Wait for its end, or delete the topic that it creates.";
+            let why = "A restore is reading the topic. Wait until the restore ends, or delete the topic that it creates.";
             return Err(ApiError::new(ErrorCode::InvalidRequest, why));
         }
         request.local_at = Some(image.offset());
@@ -109,7 +109,8 @@ impl Broker {
             || self.is_audit_log(name)
             || *name == *self.config().http.registry_topic
         {
-            let why = "The topic has the state of the cluster, so its keys cannot be erased.";
+            let why =
+                "The topic stores internal state of the cluster, so its keys cannot be erased.";
             return Err(ApiError::new(ErrorCode::InvalidTopicException, why));
         }
         if !self.effective.topic(image, name).cleanup_compact {

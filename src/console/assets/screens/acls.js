@@ -45,8 +45,8 @@ const described = (rule) =>
   `${words(rule.permission)} ${shownUser(rule)} ${words(rule.operation)} on ${shownResource(rule)} from ${shownHost(rule)}`;
 
 function addition(added, all) {
-  if (!added) return all === 1 ? "This rule already exists" : "These rules already exist";
-  return `Added ${plural(added, "rule")}${added < all ? `; ${all - added} already existed` : ""}`;
+  if (!added) return all === 1 ? "This ACL already exists" : "These ACLs already exist";
+  return `Added ${plural(added, "ACL")}${added < all ? `; ${all - added} already existed` : ""}`;
 }
 
 function commandOf(verb, rule, operations, yes) {
@@ -96,7 +96,7 @@ function Add({ reload, onClose }) {
     toast([addition(added, rules.length), ...warnings].join(". Warning: "));
     reload();
   }
-  return html`<${Ask} title="New rule" verb="Add rule" disabled=${!operations.length} command=${commandOf(values.permission.toLowerCase(), rule, operations, yes)} insist=${check} action=${action} onClose=${onClose}>
+  return html`<${Ask} title="New ACL" verb="Add ACL" disabled=${!operations.length} command=${commandOf(values.permission.toLowerCase(), rule, operations, yes)} insist=${check} action=${action} onClose=${onClose}>
     <div class="columns">
       <${Field} label="User" required hint="* is everybody, and Group:NAME a group in a token." ...${bind("user")} />
       <${Field} label="Permission" control=${Select} options=${[
@@ -118,17 +118,17 @@ function Remove({ rule, reload, onClose }) {
   const { yes, send, check } = useObjection(rule);
   async function action() {
     await send((yes) => api(`acls?yes=${yes}`, { method: "DELETE", body: [rule] }));
-    toast("Removed the rule");
+    toast("Removed the ACL");
     reload();
   }
-  return html`<${Ask} title="Remove this rule?" verb="Remove rule" danger command=${!hasPlainStar(rule) && commandOf("remove", rule, [rule.operation], yes)} insist=${check} action=${action} onClose=${onClose}>
+  return html`<${Ask} title="Remove this ACL?" verb="Remove ACL" danger command=${!hasPlainStar(rule) && commandOf("remove", rule, [rule.operation], yes)} insist=${check} action=${action} onClose=${onClose}>
     <p>${words(rule.permission)} <b>${shownUser(rule)}</b> the operation <b>${words(rule.operation)}</b> on <b>${shownResource(rule)}</b> from <b>${shownHost(rule)}</b>.</p>
   <//>`;
 }
 
 function Rules({ rules, user, filter = "", reload }) {
   if (!rules.length)
-    return html`<${Empty} icon="acls" title="No rules">Without rules only super users have rights, unless <code>allow.everyone.if.no.acl.found</code> is set.<//>`;
+    return html`<${Empty} icon="acls" title="No ACLs">Without ACLs, only super users have permissions, unless <code>allow.everyone.if.no.acl.found</code> is set.<//>`;
   const text = (it) => [it.principal, it.resource_type, shownName(it), it.operation, it.permission, it.host].join(" ");
   const matches = matcher(filter);
   const rows = rules
@@ -139,7 +139,7 @@ function Rules({ rules, user, filter = "", reload }) {
   const remove = ({
     rule,
     text,
-  }) => html`<${Opener} changes key=${text} kind="quiet" icon="trash" label="Remove the rule: ${described(rule)}"
+  }) => html`<${Opener} changes key=${text} kind="quiet" icon="trash" label="Remove the ACL: ${described(rule)}"
     dialog=${(close) => html`<${Remove} rule=${rule} reload=${reload} onClose=${close} />`} />`;
   const columns = [
     {
@@ -167,22 +167,22 @@ function Rules({ rules, user, filter = "", reload }) {
     },
     session.get().may_administer && { title: "Actions", untitled: true, cell: remove },
   ];
-  return html`<div class="toolbar"><${FilterBox} label="Filter rules" /></div>
-    ${user && html`<${Notice} action=${html`<${Button} href="#/acls">Show all<//>`}>These are the rules for the user <b>${visible(user)}</b> and for everybody.<//>`}
-    ${rows.length ? html`<${Card}><${Table} label="Rules" stacks columns=${columns} rows=${rows} /><//>` : html`<${Empty} icon="search" title="No rule matches">${filter ? `No rule contains “${filter}”.` : "No rule names this user."}<//>`}`;
+  return html`<div class="toolbar"><${FilterBox} label="Filter ACLs" /></div>
+    ${user && html`<${Notice} action=${html`<${Button} href="#/acls">Show all<//>`}>These are the ACLs for the user <b>${visible(user)}</b> and for everybody.<//>`}
+    ${rows.length ? html`<${Card}><${Table} label="ACLs" stacks columns=${columns} rows=${rows} /><//>` : html`<${Empty} icon="search" title="No ACL matches">${filter ? `No ACL contains “${filter}”.` : "No ACL refers to this user."}<//>`}`;
 }
 
 export function Acls({ query }) {
   const { has_authorizer, may_administer } = session.get();
   const loaded = useLoad((signal) => api("acls", { signal }), []);
-  const add = html`<${Opener} changes kind="primary" icon="plus" dialog=${(close) => html`<${Add} reload=${loaded.reload} onClose=${close} />`}>Add rule<//>`;
-  return html`<${Page} title="ACLs" facts=${has_authorizer && loaded.data && plural(loaded.data.length, "rule")} actions=${has_authorizer && may_administer && add}>
+  const add = html`<${Opener} changes kind="primary" icon="plus" dialog=${(close) => html`<${Add} reload=${loaded.reload} onClose=${close} />`}>Add ACL<//>`;
+  return html`<${Page} title="ACLs" facts=${has_authorizer && loaded.data && plural(loaded.data.length, "ACL")} actions=${has_authorizer && may_administer && add}>
     <${Content} command=${klamm("acl list", query.user ? [query.user] : [])}>
       ${
         has_authorizer
           ? html`<${Loaded} from=${loaded}>${(rules) => html`<${Rules} rules=${rules} user=${query.user} filter=${query.q} reload=${loaded.reload} />`}<//>`
           : html`<${Empty} icon="acls" title="Access control is off">
-            Every client may do everything. <code>klamm serve --secure</code> starts a node with TLS, logins and rules.
+            Every client may do everything. <code>klamm serve --secure</code> starts a node with TLS, authentication and ACLs.
           <//>`
       }
     <//>

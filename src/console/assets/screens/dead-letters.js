@@ -25,7 +25,7 @@ const LEFT_OUT = new Map([
 
 const TONES = new Map([
   ["waiting", "warn"],
-  ["given up", "bad"],
+  ["discarded", "bad"],
 ]);
 
 function Letters({ group, topic }) {
@@ -100,7 +100,7 @@ function Letters({ group, topic }) {
     <${Card} title="Dead letters" actions=${actions}>
       ${feed.rows.length > 0 && html`<${Table} label="Dead letters" columns=${columns} rows=${feed.rows} href=${href} />`}
       ${!feed.rows.length && feed.state === "reading" && html`<${Loading} />`}
-      ${!feed.rows.length && feed.state === "done" && html`<${Empty} icon="check" title="No dead letters">The group has not given up any message.<//>`}
+      ${!feed.rows.length && feed.state === "done" && html`<${Empty} icon="check" title="No dead letters">No message of this group has been dead-lettered.<//>`}
       <${More} feed=${feed} />
     <//>
     ${confirmed && html`<${SendBack} group=${group} counted=${confirmed} mayForget=${confirmed.kept > 0 || sent?.kept > 0} onEnd=${onEnd} onClose=${() => setConfirmed()} />`}`;
@@ -110,10 +110,10 @@ export function DeadLetters({ group: { name, dead_letter_topic: topic, hides_set
   if (topic)
     return html`<${Content} command=${klamm("share redrive", [name])}><${Letters} group=${name} topic=${topic} /><//>`;
   if (hides_settings) {
-    return html`<${Content}><${Empty} icon="lock" title="You may not see this">The name of the dead-letter topic needs the right DESCRIBE_CONFIGS on group ${visible(name)}.<//><//>`;
+    return html`<${Content}><${Empty} icon="lock" title="You may not see this">The name of the dead-letter topic needs the permission DESCRIBE_CONFIGS on group ${visible(name)}.<//><//>`;
   }
   return html`<${Content} command=${klamm("config describe", [TOPIC_KEY], { group: name })}>
-    <${Empty} icon="queues" title="No dead-letter topic">The group skips the messages that it gives up, because its ${TOPIC_KEY} is empty. This command makes it keep them:<//>
+    <${Empty} icon="queues" title="No dead-letter topic">The group discards the messages that it archives, because its ${TOPIC_KEY} is empty. This command makes it keep them:<//>
     <${Card}><pre class="code">${klamm("config alter", [], { group: name, "delete-config": TOPIC_KEY })}</pre><//>
   <//>`;
 }

@@ -42,7 +42,7 @@ function List({ history, subjects, sees_all }) {
     ${
       rows.length
         ? html`<${Card}><div class="events"><${Table} label="Events" stacks columns=${COLUMNS} rows=${rows} /></div><//>`
-        : html`<${Empty} icon="events" title="No events">The nodes keep none that match and that you may see.<//>`
+        : html`<${Empty} icon="events" title="No events">The nodes have no matching event that you may see.<//>`
     }
     ${history.has_more && html`<p class="muted">There are older events. A filter, or the command below with --until, shows them.</p>`}`;
 }

@@ -19,7 +19,7 @@ const COLUMNS = [
 
 export function GroupSettings({ group: { name, settings } }) {
   if (!settings) {
-    return html`<${Content}><${Empty} icon="lock" title="You may not see this">The settings need the right DESCRIBE_CONFIGS on group ${visible(name)}.<//><//>`;
+    return html`<${Content}><${Empty} icon="lock" title="You may not see this">The settings need the permission DESCRIBE_CONFIGS on group ${visible(name)}.<//><//>`;
   }
   const hint = html`<span class="muted">Change them with <code>klamm config alter --group</code></span>`;
   return html`<${Content} command=${klamm("config describe", [], { group: name, all: true })}>

@@ -28,7 +28,7 @@ function Offsets({ group, reload }) {
   const { name, offsets, type } = group;
   const [skipped, setSkipped] = useState();
   if (!offsets.length)
-    return html`<${Empty} icon="groups" title="No offsets">The group has committed none in the topics that you may describe.<//>`;
+    return html`<${Empty} icon="groups" title="No offsets">The group has committed no offsets in the topics that you may describe.<//>`;
   const most = offsets.reduce((largest, it) => Math.max(largest, it.lag), 0);
   const href = (it) =>
     link(["topics", it.topic], {
@@ -50,7 +50,7 @@ function Offsets({ group, reload }) {
   const pending = (field) => (it) =>
     html`<a href=${link(["queues", name, "pending"])} title="Show the pending jobs">${count(it[field])}</a>`;
   const blocked = (it) => html`${pending("waiting_for_key")(it)}
-    ${it.blocking_offset != null && html` <div><span class="muted">longest line:</span> <a href=${href({ ...it, current_offset: it.blocking_offset })} title="Show the message for which most others wait">offset ${count(it.blocking_offset)}</a></div>`}`;
+    ${it.blocking_offset != null && html` <div><span class="muted">longest line:</span> <a href=${href({ ...it, current_offset: it.blocking_offset })} title="Show the message that blocks the most others">offset ${count(it.blocking_offset)}</a></div>`}`;
   const columns = [
     {
       title: "Topic",
@@ -112,7 +112,7 @@ function Lag({ group, reload }) {
     <${Offsets} group=${group} reload=${reload} />
     ${
       lagHistory(name).length > 0 &&
-      html`<${Card} title="Lag" actions=${html`<span class="muted">Recorded while you look</span>`}>
+      html`<${Card} title="Lag" actions=${html`<span class="muted">Recorded while this page is open</span>`}>
       <div class="chart-space"><${Chart} label="Lag" points=${lagHistory(name)} format=${count} shortest=${60_000} /></div>
     <//>`
     }

@@ -56,7 +56,7 @@ function Form({ query }) {
           <${Field} label="Name" required maxlength="249" hint="Letters, digits, dots, underscores and hyphens." ...${bind("name")} />
           <div class="columns">
             <${Field} label="Partitions" type="number" min="1" max="2147483647" placeholder=${defaults.partitions ?? "default"}
-              hint="The most consumers of one group that can work at the same time." ...${bind("partitions")} />
+              hint="The maximum number of consumers in one group that can work at the same time." ...${bind("partitions")} />
             <${Field} label="Replicas" type="number" min="1" max="32767" placeholder=${defaults.replicas ?? "default"}
               hint="Copies of each partition, on different nodes." ...${bind("replicas")} />
           </div>

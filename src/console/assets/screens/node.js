@@ -23,7 +23,7 @@ function Filtered({ label, columns, rows, text, query, href, note }) {
 
 function Summary({ node, cluster: { status, disks, sizes } }) {
   const figures = [
-    ["Leads", count(node.leads)],
+    ["Leaders", count(node.leads)],
     ["Replicas", count(node.replicas)],
     ["Out of sync", count(node.out_of_sync), node.out_of_sync > 0 && "warn"],
     ["On disk", size(sizes[node.id])],

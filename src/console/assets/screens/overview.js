@@ -45,7 +45,7 @@ function Nodes({ status: { nodes }, sizes }) {
     { title: "Address", main: true, cell: (it) => `${it.host}:${it.port}` },
     nodes.some((it) => it.rack) && { title: "Rack", extra: true, cell: (it) => it.rack },
     { title: "Role", extra: true, cell: (it) => it.role },
-    numbers("Leads", (it) => it.leads, count, { extra: true }),
+    numbers("Leaders", (it) => it.leads, count, { extra: true }),
     numbers("Replicas", (it) => it.replicas, count, { extra: true }),
     numbers("Out of sync", (it) => it.out_of_sync, count, { extra: true }),
     nodes.some((it) => it.bytes_behind) && numbers("Behind", (it) => it.bytes_behind, size, { extra: true }),
@@ -95,7 +95,7 @@ export function Overview() {
     <${Content} command=${klamm("cluster status")}>
       ${
         isDenied
-          ? html`<${Notice}>The status needs the right DESCRIBE on the cluster. You see only the topics that you may describe.<//>`
+          ? html`<${Notice}>The status needs the permission DESCRIBE on the cluster. You see only the topics that you may describe.<//>`
           : !data && html`<${Failure} error=${error} retry=${reload} />`
       }
       ${!data && !error && html`<${Loading} />`}

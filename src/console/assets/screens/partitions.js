@@ -66,7 +66,7 @@ export function Partitions({ topic, reload }) {
     ${
       offline > 0 &&
       html`<${Notice} tone="bad" action=${html`<${Button} href="#/">See why<//>`}>
-      <b>${plural(offline, "partition")} ${offline === 1 ? "is" : "are"} offline.</b> That deletes no messages, but they cannot be counted or read until a replica leads again.
+      <b>${plural(offline, "partition")} ${offline === 1 ? "is" : "are"} offline.</b> That deletes no messages, but they cannot be counted or read until a replica becomes leader again.
     <//>`
     }
     <${Throughput} topic=${topic.name} />

@@ -59,8 +59,8 @@ export function useCount(group, round) {
 export function stateOf({ open, dropped }, { partition, offset }) {
   const hasIt = ([start, end]) => offset >= start && (end === null || offset < end);
   if (open[partition]?.some(hasIt)) return "waiting";
-  if (dropped[partition]?.ranges.some(hasIt)) return "given up";
-  return offset >= dropped[partition]?.from ? "sent back" : "sent back or given up";
+  if (dropped[partition]?.ranges.some(hasIt)) return "discarded";
+  return offset >= dropped[partition]?.from ? "sent back" : "sent back or discarded";
 }
 
 export function Skipped({ topic, totals: { skipped, reasons }, verb }) {
@@ -96,7 +96,7 @@ export function SendBack({ group, counted, mayForget, onEnd, onClose }) {
       ${[...counted.records].map(([topic, number]) => html`<li>${counted.isDone ? "" : "At least "}<b>${plural(number, "message")}</b> to ${topic}</li>`)}
     </ul>
     <p>Each is appended to its partition again, so every group that reads the topic gets it again. Messages that you have produced again by hand are sent, too.</p>
-    ${counted.unwritable.map((topic) => html`<${Notice} tone="warn">You lack the right WRITE on topic ${topic}, so its messages are skipped.<//>`)}
+    ${counted.unwritable.map((topic) => html`<${Notice} tone="warn">You lack the permission WRITE on topic ${topic}, so its messages are skipped.<//>`)}
     ${mayForget && html`<${Check} checked=${forgets} onChange=${setForgets}>Give up the dead letters that cannot be sent<//>`}
     ${sent && !sent.isDone && html`<p role="status">Sent ${count(recordsOf(sent))} so far. If you cancel, the next run continues from there.</p>`}
   <//>`;

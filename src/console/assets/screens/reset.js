@@ -127,7 +127,7 @@ function Confirm({ group, rows, command, onDone, onClose }) {
     <p>The group will read <b>${bound}${plural(total("repeated"), "message")}</b> again, and skip <b>${bound}${count(total("skipped"))}</b>.</p>
     ${fresh.length > 0 && html`<p>It gets its first offset in ${plural(fresh.length, "partition")}, and will read <b>${plural(sum(fresh.map((it) => it.end - it.new)), "message")}</b> there.</p>`}
     ${scheduled > 0 && html`<${Notice} tone="warn">That drops ${bound}${plural(scheduled, "scheduled job")}.<//>`}
-    ${group.type === "share" && html`<p>To pass one job and repeat none, skip it among the <a href=${link(["queues", group.name, "pending"])}>pending jobs</a>.</p>`}
+    ${group.type === "share" && html`<p>To skip one job without repeating others, skip it among the <a href=${link(["queues", group.name, "pending"])}>pending jobs</a>.</p>`}
   <//>`;
 }
 

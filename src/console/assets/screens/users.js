@@ -109,7 +109,7 @@ export function Users({ query }) {
       cell: (it) => html`<b>${visible(it.name)}</b>${isOwn(it.name) && html`<${Badge} tone="accent">you<//>`}`,
     },
     { title: "Mechanisms", extra: true, cell: (it) => html`<span class="muted">${it.mechanisms.join(", ")}</span>` },
-    { title: "Rights", cell: (it) => html`<a href=${link(["acls"], { user: it.name })}>ACLs</a>` },
+    { title: "Permissions", cell: (it) => html`<a href=${link(["acls"], { user: it.name })}>ACLs</a>` },
     may_administer && { title: "Actions", untitled: true, cell: actions },
   ];
   const others = "Users with certificates, with tokens, or in sasl.jaas.config are not listed.";

@@ -115,10 +115,10 @@ function Account({ onClose }) {
     <div class="stack padded">
       <h2>Your account</h2>
       <p>You are <b>${visible(principal)}</b>, with ${groups.length ? plural(groups.length, "group") : "no groups"}.</p>
-      ${has_unknown_groups && html`<p>Your token has no groups claim, so the denials for all groups apply to you.</p>`}
+      ${has_unknown_groups && html`<p>Your token has no groups claim, so the deny ACLs of all groups apply to you.</p>`}
       ${
         groups.length > 0 &&
-        html`<p>The rules for each group apply to you. A denial for one of them outweighs all other rules.</p>
+        html`<p>The ACLs of each group apply to you. A deny ACL for one of your groups overrides all allow ACLs.</p>
           <ul aria-label="Your groups">${groups.map((it) => html`<li><code>Group:${visible(it)}</code></li>`)}</ul>`
       }
       <div class="actions end"><${Button} onClick=${onClose}>Close<//></div>
@@ -131,12 +131,12 @@ function Account({ onClose }) {
 function CommandLogin({ onClose }) {
   const { authority, needs_certificate } = session.get().command_login;
   const download = authority && `data:application/x-pem-file,${encodeURIComponent(authority.pem)}`;
-  return html`<${Dialog} label="How commands log in" onClose=${onClose}>
+  return html`<${Dialog} label="How commands authenticate" onClose=${onClose}>
     <div class="stack padded">
-      <h2>How commands log in</h2>
-      <p>The commands below the screens connect as you do here.${isSignedOn() ? " Log in with this command first." : authorization() && html` They ask for your password or token, or take it from <code>KLAMM_PASSWORD</code>.`}</p>
-      ${authority && html`<p>On another machine than the node’s, they need the cluster’s authority in the current folder: <a href=${download} download="ca.pem">download ca.pem</a>.</p>`}
-      ${needs_certificate && html`<p>They expect your certificate and its key in <code>client.pem</code>.</p>`}
+      <h2>How commands authenticate</h2>
+      <p>The commands below the screens connect as you do here.${isSignedOn() ? " Log in with this command first." : authorization() && html` The commands ask for your password or token, or take it from <code>KLAMM_PASSWORD</code>.`}</p>
+      ${authority && html`<p>On a machine other than the node’s, the commands need the cluster’s CA certificate in the current directory: <a href=${download} download="ca.pem">download ca.pem</a>.</p>`}
+      ${needs_certificate && html`<p>The commands expect your certificate and its key in <code>client.pem</code>.</p>`}
       <${Field} label="Profile" placeholder="None" hint="If you have a profile for this cluster in ~/.config/klamm, the commands use it instead."
         value=${profile.get()} onInput=${(event) => setProfile(event.target.value)} />
       <div class="actions end"><${Button} onClick=${onClose}>Close<//></div>
@@ -190,7 +190,7 @@ export function Frame({ children }) {
         <p>${is_authenticated && html`<b>${principal.replace(/^User:/, "")}</b>`}<span>Node ${node} · ${version}</span></p>
         ${is_authenticated && html`<${Button} kind="quiet" icon="users" label="Your account" onClick=${() => setOpen("account")} />`}
         <${Button} kind="quiet extra" icon="keys" label="Keyboard shortcuts" onClick=${() => setOpen("keys")} />
-        ${(has_tls || is_authenticated) && html`<${Button} kind="quiet extra" icon="terminal" label="How commands log in" onClick=${() => setOpen("commands")} />`}
+        ${(has_tls || is_authenticated) && html`<${Button} kind="quiet extra" icon="terminal" label="How commands authenticate" onClick=${() => setOpen("commands")} />`}
         <${Button} kind="quiet" icon="theme" label="Switch between light and dark" onClick=${switchTheme} />
         ${authorization() && html`<${Button} kind="quiet" icon="out" label="Log out" onClick=${logOut} />`}
       </footer>

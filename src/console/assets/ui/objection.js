@@ -18,6 +18,6 @@ export function useObjection(change) {
     });
   const check =
     isObjected &&
-    html`<${Check} checked=${yes} onChange=${(is) => setObjected({ key, yes: is })}>Do it all the same<//>`;
+    html`<${Check} checked=${yes} onChange=${(is) => setObjected({ key, yes: is })}>Continue anyway<//>`;
   return { yes, send, check };
 }

@@ -79,7 +79,8 @@ pub fn wrong_change(
     };
     let mut next: Voters = current.iter().copied().filter(is_lost).collect();
     next.insert(leader);
-    (next.len() > 1 && next != *current).then(|| Change::Voters(next, "a voter is silent".into()))
+    (next.len() > 1 && next != *current)
+        .then(|| Change::Voters(next, "a voter does not answer".into()))
 }
 
 /// The voters after all changes. `None` if the rules would leave no live majority.

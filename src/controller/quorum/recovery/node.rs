@@ -59,7 +59,7 @@ impl StoppedNode {
         let dir = first.join(METADATA_DIR);
         let no_node = |path: &Path| {
             refused(
-                format!("{} is no data directory of a node", path.display()),
+                format!("{} is not the data directory of a node", path.display()),
                 "give the value of log.dirs, with the directory that contains metadata/ first",
             )
         };

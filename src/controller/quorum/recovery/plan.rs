@@ -134,7 +134,7 @@ impl<'a> Survivors<'a> {
             return Err(refused(
                 "other voters may remain, so it is not clear which voters are lost",
                 format!(
-                    "name the lost nodes with --lost; the voters are {}",
+                    "specify the lost nodes with --lost; the voters are {}",
                     voters.join(",")
                 ),
             ));

@@ -73,7 +73,7 @@ pub(super) fn unsupported(mechanism: Mechanism, offered: &[&str], is_encrypted: 
     };
     let advice = match offered.contains(&Mechanism::Plain.name()) && !is_encrypted {
         true => {
-            "; PLAIN sends the password readable, so it needs TLS (--tls), or --mechanism PLAIN to use it anyway"
+            "; PLAIN sends the password in clear text, so it needs TLS (--tls), or --mechanism PLAIN to use it anyway"
         }
         false => "",
     };

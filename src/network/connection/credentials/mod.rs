@@ -154,7 +154,7 @@ impl Credentials {
                 ))
             }
             Some(ErrorCode::IllegalSaslState) => {
-                let message = "this listener does not ask for a login; connect without a user, or to another port";
+                let message = "this listener does not use SASL authentication; connect without a user, or to another port";
                 return Err(self.refused(connection, ErrorCode::IllegalSaslState, Some(message)));
             }
             Some(code) => return Err(self.refused(connection, code, None)),
@@ -238,7 +238,7 @@ impl Credentials {
         code: ErrorCode,
         message: Option<&str>,
     ) -> ClientError {
-        let subject = format!("cannot log in to {} {self}", connection.address());
+        let subject = format!("cannot authenticate to {} {self}", connection.address());
         ClientError::refused_with(subject, code, message)
     }
 

@@ -65,7 +65,7 @@ impl fmt::Display for Rule<'_> {
             Self::SuperUser(_) => f.write_str("super.users"),
             Self::Acl(acl) => write!(f, "ACL: {acl}"),
             Self::NoneAllows => f.write_str("no ACL of the resource allows it"),
-            Self::AuditLog => f.write_str("no ACL with the whole name of the audit log allows it"),
+            Self::AuditLog => f.write_str("no ACL with the exact name of the audit log allows it"),
             Self::NoAcl => f.write_str("no ACL for the resource"),
         }
     }

@@ -46,10 +46,15 @@ impl Endpoints {
     pub fn parse(document: &[u8], issuer: &str) -> Result<Self, String> {
         let document: Value = serde_json::from_slice(document).unwrap_or_default();
         match document["issuer"].as_str() {
-            None => return Err(unreadable(&url_of(issuer), "it is no discovery document")),
+            None => {
+                return Err(unreadable(
+                    &url_of(issuer),
+                    "it is not an OpenID discovery document",
+                ));
+            }
             Some(own) if own != issuer => {
                 return Err(format!(
-                    "the provider calls itself {own:?}, but {ISSUER} is {issuer:?}"
+                    "the provider reports the issuer {own:?}, but {ISSUER} is {issuer:?}"
                 ));
             }
             Some(_) => {}

@@ -209,7 +209,7 @@ fn send(request: RequestBuilder, url: &Url) -> BoxFuture<'_, Result<Response, St
             let causes = || std::iter::successors(Some(&error as &(dyn Error + 'static)), cause_of);
             let last = causes().last().map(ToString::to_string).unwrap_or_default();
             match causes().find_map(|it| reason::of_io(it.downcast_ref()?)) {
-                Some(why) => format!("no TLS with {host}:{port}: {why}; the option ssl.truststore.location in sasl.jaas.config names a private authority"),
+                Some(why) => format!("no TLS with {host}:{port}: {why}; the option ssl.truststore.location in sasl.jaas.config specifies a private CA"),
                 None if causes().any(|it| it.to_string().starts_with("tunnel error")) => {
                     format!("cannot connect to {host}:{port} through the proxy: {last}; check the variables HTTPS_PROXY and NO_PROXY")
                 }

@@ -141,7 +141,7 @@ impl Validity {
         match self {
             Self::Expired => "has expired",
             Self::NotYet => "is not valid yet",
-            Self::OwnOnly => "has an intermediate authority that is not valid now",
+            Self::OwnOnly => "has an intermediate CA that is not valid now",
             Self::Valid => "is valid",
         }
     }

@@ -85,7 +85,7 @@ fn incompatible(why: &PeerIncompatible) -> &'static str {
 
 fn certificate(error: &CertificateError) -> String {
     let why = match error {
-        CertificateError::UnknownIssuer => "comes from an unknown authority",
+        CertificateError::UnknownIssuer => "comes from an unknown CA",
         CertificateError::BadEncoding => "is damaged",
         CertificateError::Expired => "has expired",
         CertificateError::NotValidYet => "is not valid yet; check the clocks",
@@ -127,7 +127,7 @@ fn alert(alert: AlertDescription) -> String {
         }
         AlertDescription::CertificateRequired => "the other side requires a certificate".into(),
         AlertDescription::DecryptError => {
-            "the other side cannot verify a signature; it may trust another authority with the same name".into()
+            "the other side cannot verify a signature; it may trust another CA with the same name".into()
         }
         AlertDescription::HandshakeFailure => {
             "the other side has no cipher suite in common with this one, or requires a certificate".into()

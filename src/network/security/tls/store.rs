@@ -67,7 +67,7 @@ pub(super) fn trusted(config: &TlsConfig) -> Result<Option<Vec<CertificateDer<'s
         // The certificates of a key store's directory are not those to trust.
         (Some(path), None) if Path::new(path).is_dir() => {
             return Err(format!(
-                "ssl.truststore.location={path} is a directory; name the file with the trusted certificates, such as ca.crt"
+                "ssl.truststore.location={path} is a directory; specify the file with the trusted certificates, such as ca.crt"
             ));
         }
         (Some(path), None) => {
@@ -162,7 +162,7 @@ fn of_pkcs12(
             Pkcs12Error::UnpadError | Pkcs12Error::Pkcs5Error(_) => {
                 "a part of this PKCS12 file has another password than the file"
             }
-            _ => "it is damaged, or no PKCS12 file in DER encoding",
+            _ => "it is damaged, or not a PKCS12 file in DER encoding",
         };
         format!(
             "{why}. Convert a PKCS12 file with `openssl pkcs12 -legacy -nodes -in {0} -out NEW.pem`, and a PKCS7 file with `openssl pkcs7 -print_certs -inform DER -in {0} -out NEW.pem`",

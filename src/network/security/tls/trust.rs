@@ -63,7 +63,10 @@ impl Trusted {
             namesakes.push(Entry { der, is_authority });
         }
         if entries.is_empty() {
-            return Err("this system has no certificate authorities; name a file with ssl.truststore.location".into());
+            return Err(
+                "this system has no CA certificates; specify a file with ssl.truststore.location"
+                    .into(),
+            );
         }
         let issuers = issuers.into_iter().map(DistinguishedName::from).collect();
         Ok(Arc::new(Self { entries, issuers }))
@@ -76,9 +79,9 @@ impl Trusted {
             let parsed = certificate::parse(&one.der)?;
             let name = name::text(parsed.subject());
             if *certificate::validity(&parsed).end() < now_s {
-                return Some(format!("the authority {name} has expired, but is trusted until it is removed from the trust store"));
+                return Some(format!("the CA {name} has expired, but is trusted until it is removed from the trust store"));
             }
-            (parsed.version() == X509Version::V1).then(|| format!("{name} in the trust store is self-signed and has version 1, so it is an authority; its key can sign certificates for any user"))
+            (parsed.version() == X509Version::V1).then(|| format!("{name} in the trust store is self-signed and has version 1, so it counts as a CA; its key can sign certificates for any user"))
         });
         warnings.collect()
     }
@@ -157,11 +160,11 @@ impl Trusted {
             && namesakes.any(|one| one.is_authority)
         {
             rejected(
-                "has version 1 and the same name as its authority. Create it again with another subject, or with extensions: `openssl x509 -req -extfile FILE`",
+                "has version 1 and the same name as its CA. Create it again with another subject, or with extensions: `openssl x509 -req -extfile FILE`",
             )
         } else if is_no_authority {
             rejected(
-                "comes from an issuer that is no authority; an authority needs basicConstraints CA:TRUE, and keyCertSign in its keyUsage",
+                "comes from an issuer that is not a CA; a CA needs basicConstraints CA:TRUE, and keyCertSign in its keyUsage",
             )
         } else {
             CertificateError::UnknownIssuer.into()
@@ -175,7 +178,7 @@ fn check_issuers(
     path: &[usize],
     authority: &[u8],
 ) -> Result<(), Error> {
-    let weak = |why| rejected(format!("comes from an authority whose certificate {why}"));
+    let weak = |why| rejected(format!("comes from a CA whose certificate {why}"));
     for at in path.iter().filter(|at| **at > 0) {
         certificate::check_key(&chain[*at]).map_err(weak)?;
         certificate::check_signature_algorithm(&chain[*at]).map_err(weak)?;
@@ -193,16 +196,16 @@ fn explained(error: PathError) -> Option<Error> {
         | sys::X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
         | sys::X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN => return None,
         sys::X509_V_ERR_CERT_SIGNATURE_FAILURE => {
-            rejected("comes from an unknown authority, which has the name of a known one")
+            rejected("comes from an unknown CA, which has the name of a trusted one")
         }
         sys::X509_V_ERR_CERT_HAS_EXPIRED => {
-            rejected("comes from an intermediate authority that has expired")
+            rejected("comes from an intermediate CA that has expired")
         }
         sys::X509_V_ERR_CERT_NOT_YET_VALID => {
-            rejected("comes from an intermediate authority that is not valid yet")
+            rejected("comes from an intermediate CA that is not valid yet")
         }
         sys::X509_V_ERR_PERMITTED_VIOLATION | sys::X509_V_ERR_EXCLUDED_VIOLATION => {
-            rejected("has a name that its authority may not sign (nameConstraints)")
+            rejected("has a name that its CA may not sign (nameConstraints)")
         }
         _ => rejected(format!("is not valid: {}", error.text())),
     })

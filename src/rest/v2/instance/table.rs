@@ -79,7 +79,7 @@ impl Table {
                 format!("this node has reached its limit of {limit} consumer instances")
             }
             Err(Exceeded::User) => format!(
-                "{} has its share of the {limit} consumer instances of this node",
+                "{} has reached its per-user limit within the {limit} consumer instances of this node",
                 session.principal()
             ),
         };

@@ -18,7 +18,7 @@ pub(super) enum MoveError {
     Target(FileError),
     #[error(transparent)]
     Offline(#[from] DirectoryOffline),
-    #[error("{} has no room for {bytes} more bytes besides the space that is left to producers", path.display())]
+    #[error("{} has no room for {bytes} more bytes besides the space that is reserved for producers", path.display())]
     NoRoom { path: PathBuf, bytes: u64 },
     #[error("{} already exists; move it out of its log directory", .0.display())]
     Occupied(PathBuf),

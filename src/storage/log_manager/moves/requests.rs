@@ -79,7 +79,7 @@ impl LogManager {
             if Arc::ptr_eq(&earlier.log, &log) && Arc::ptr_eq(&earlier.to, to) {
                 return Ok(None);
             }
-            tracing::info!(%partition, to = %earlier.to.directory.path().display(), "cancelled the move of a log");
+            tracing::info!(%partition, to = %earlier.to.directory.path().display(), "canceled the move of a log");
             self.moves.pending.lock().remove(partition);
             self.moves.remains.lock().push(earlier.remains());
         }

@@ -253,7 +253,7 @@ pub(super) fn of_google(
 /// Objects must not be written without the key that the operator has named.
 fn check_no_encryption(config: &BucketConfig) -> Result<(), String> {
     if config.encryption.is_some() || config.kms_key.is_some() {
-        return Err("rsm.config.server.side.encryption and rsm.config.sse.kms.key.id apply only to s3://; remove them, and choose the key in the settings of the store".into());
+        return Err("rsm.config.server.side.encryption and rsm.config.sse.kms.key.id apply only to s3://; remove them, and choose the key in the settings of the object store".into());
     }
     Ok(())
 }

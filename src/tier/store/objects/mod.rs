@@ -131,7 +131,7 @@ impl Objects {
                 break;
             }
             if page.next == list.token {
-                let why = "the store repeats a page of a listing; check for a cache between klamm and the store";
+                let why = "the object store repeats a page of a listing; check for a cache between klamm and the object store";
                 return Err(StoreError::Failed(why.into()));
             }
             list.token = page.next;
@@ -185,7 +185,8 @@ async fn watch<T>(
         }
         if attempt.is_dead(silence) {
             // Without the time, the text is the same for all requests, so it is logged once.
-            let why = "the store has not answered in time; check the store and the network";
+            let why =
+                "the object store has not answered in time; check the object store and the network";
             return Err(Failure::Passing(why.into()));
         }
         if let Some(earlier) = earlier

@@ -15,9 +15,8 @@ pub const GROUPS_CLAIM: &str = "sasl.oauthbearer.groups.claim.name";
 pub const USER_PREFIX: &str = "sasl.oauthbearer.user.prefix";
 
 keys! {
-    /// How clients authenticate themselves at listeners whose protocol is SASL_PLAINTEXT or
-    /// SASL_SSL. Each config can be set for one listener, or for one mechanism of it:
-    /// `listener.name.internal.plain.sasl.jaas.config`.
+    /// How clients authenticate on listeners whose protocol is SASL_PLAINTEXT or SASL_SSL. Each config can be
+    /// set for one listener, or for one mechanism of it: `listener.name.internal.plain.sasl.jaas.config`.
     pub struct SaslConfig "SASL" {
         /// Mechanisms that clients may use: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER.
         /// klamm does not support GSSAPI (Kerberos).
@@ -39,19 +38,18 @@ keys! {
         /// with the number of recent failures from the same address, up to a few seconds.
         "connection.failed.authentication.delay.ms" = "100" => connection_failed_authentication_delay_ms: i32 { millis, at_least(0) }
 
-        /// Time after which a client must authenticate itself again on the same connection
-        /// (KIP-368). klamm closes the connections of clients that do not. With 0, a session ends
-        /// only when its token expires.
+        /// Time after which a client must re-authenticate on the same connection (KIP-368). klamm closes the
+        /// connections of clients that do not. With 0, a session ends only when its token expires.
         "connections.max.reauth.ms" = "0" => connections_max_reauth_ms: i64 { millis }
 
-        /// URL of the public keys (JWKS) for the tokens of OAUTHBEARER: `https://`, `http://` or
-        /// `file://`. Without it, klamm rejects all tokens, unless `console.oidc.client.id` lets it ask the issuer.
+        /// URL of the public keys (JWKS) for the tokens of OAUTHBEARER: `https://`, `http://` or `file://`.
+        /// Without it, klamm rejects all tokens, unless `console.oidc.client.id` is set. klamm then gets this
+        /// URL from the issuer.
         "sasl.oauthbearer.jwks.endpoint.url" = null => sasl_oauthbearer_jwks_endpoint_url: Option<String>
             { form("a URL that begins with https://, http:// or file:///", check_url), example("https://login.example.org/keys.json") }
 
-        /// Time after which klamm reads the public keys again. It also reads them when a token
-        /// names an unknown key, but not more often than every ten seconds. A file is read for each
-        /// token.
+        /// Time after which klamm reads the public keys again. It also reads them when a token refers to an
+        /// unknown key, but not more often than every ten seconds. A file is read for each token.
         "sasl.oauthbearer.jwks.endpoint.refresh.ms" = "3600000" => sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 { millis }
 
         /// Pause after a failed attempt to read the public keys. It doubles with each failure.
@@ -89,19 +87,20 @@ keys! {
         /// `realm_access.roles`. Without it, no client has groups.
         "sasl.oauthbearer.groups.claim.name" = null => sasl_oauthbearer_groups_claim_name: Option<String> { example("groups") }
 
-        /// Users that are in no group if their token lacks the groups claim, such as service accounts: names as in
-        /// ACLs, or prefixes that end in `*`. For other such users, the deny ACLs of all groups apply.
+        /// Users, such as service accounts, that belong to no group if their token lacks the groups claim. Each
+        /// entry is a name as in ACLs, or a prefix that ends in `*`. If any other user's token lacks the claim,
+        /// the deny ACLs of all groups apply to that user.
         "sasl.oauthbearer.users.without.groups" = "" => sasl_oauthbearer_users_without_groups: Vec<String> { example("sso:billing-app") }
 
         /// The token files that this node reads for [links](links.md#a-secured-source), as `file://` URLs. A user who can
         /// change links can send these files to any server.
         "sasl.oauthbearer.allowed.urls" = "" => sasl_oauthbearer_allowed_urls: Vec<String> { example("file:///run/secrets/kafka-token") }
 
-        /// The secret that delegation tokens are made from (KIP-48). It must be the same on all
-        /// nodes. Without it, there are no such tokens.
+        /// The secret key that generates and verifies delegation tokens (KIP-48). It must be the same on all
+        /// nodes. Without it, delegation tokens are disabled.
         "delegation.token.secret.key" = null => delegation_token_secret_key: Option<Password> { example("secret") }
 
-        /// Longest life of a delegation token. It cannot be renewed beyond this time.
+        /// Maximum lifetime of a delegation token. It cannot be renewed beyond this time.
         "delegation.token.max.lifetime.ms" = "604800000" => delegation_token_max_lifetime_ms: i64 { millis, at_least(1) }
 
         /// Time after which a delegation token expires unless it is renewed.

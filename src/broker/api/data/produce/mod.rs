@@ -546,7 +546,7 @@ fn destination<'a>(
     if topic.is_internal() && !may_write_to_internal(cx, topic.name()) {
         return Err(Refusal::new(
             ErrorCode::InvalidTopicException,
-            "this topic is the cluster's own, which clients cannot write to",
+            "clients cannot write to this internal topic",
         ));
     }
     Ok((topic, partition))

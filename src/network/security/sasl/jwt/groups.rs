@@ -15,7 +15,7 @@ const DEPTH_MAX: usize = 32;
 
 /// `None` if the token lacks the claim. The error is the reason to reject the token.
 pub(super) fn read(claims: &Map<String, Value>, name: &str) -> Result<Option<Arc<Groups>>, String> {
-    let malformed = || format!("its claim {name} is not a text or a list of texts");
+    let malformed = || format!("its claim {name} is not a string or a list of strings");
     let value = match find(claims, name) {
         _ if is_elsewhere(claims, name) => {
             return Err(format!(

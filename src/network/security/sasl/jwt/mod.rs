@@ -100,7 +100,7 @@ impl KeySet {
             return Err(because(why));
         }
         let header = decode_header(token).map_err(|_| {
-            because("it is no signed JWT, or its header has an algorithm or a `crit` that klamm does not support, such as none or ES512".into())
+            because("it is not a signed JWT, or its header has an algorithm or a `crit` that klamm does not support, such as none or ES512".into())
         })?;
         if !ALGORITHMS.contains(&header.alg) {
             return Err(because(format!(
@@ -184,7 +184,7 @@ fn claims(
     };
     if !is_scope {
         return Err(format!(
-            "its claim {scopes} is not a text or a list of texts"
+            "its claim {scopes} is not a string or a list of strings"
         ));
     }
     check_recipient(claims, rules)?;
@@ -246,7 +246,7 @@ fn user(claims: &Map<String, Value>, rules: &SaslConfig) -> Result<String, Strin
         .trim();
     if name.is_empty() {
         return Err(format!(
-            "it has no user in its claim {claim}, which sasl.oauthbearer.sub.claim.name names"
+            "it has no user in its claim {claim}, which sasl.oauthbearer.sub.claim.name specifies"
         ));
     }
     // Many providers let their users enter any address. Cognito sends the flag as a text.

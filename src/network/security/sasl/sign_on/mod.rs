@@ -322,7 +322,7 @@ impl Flow<'_> {
     async fn check(&self, id_token: &str, nonce: Option<&str>) -> Result<i64, String> {
         let invalid = |why: &str| format!("this node rejects the provider's token: {why}");
         let claims: Value =
-            insecure_decode_claims(id_token).map_err(|_| invalid("it is no signed JWT"))?;
+            insecure_decode_claims(id_token).map_err(|_| invalid("it is not a signed JWT"))?;
         let lifetime_ms = answers::check_id_token(
             &claims,
             nonce,

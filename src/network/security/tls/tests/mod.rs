@@ -326,7 +326,7 @@ async fn clients_are_known_by_their_certificates() {
     config.ssl_truststore_location = Some(files.path("ca.pem"));
     let mallory = TlsClient::new(&config, true).unwrap();
     let error = meet(&server("requested"), &mallory).await.unwrap_err();
-    assert!(error.contains("unknown authority"), "{error}");
+    assert!(error.contains("unknown CA"), "{error}");
 }
 
 #[tokio::test]
@@ -344,7 +344,7 @@ async fn clients_check_the_broker() {
         ("broker.pem", "ca.pem", true, None),
         ("elsewhere.pem", "ca.pem", true, Some("k1.example.org")),
         ("elsewhere.pem", "ca.pem", false, None),
-        ("broker.pem", "own.pem", true, Some("unknown authority")),
+        ("broker.pem", "own.pem", true, Some("unknown CA")),
         ("self.pem", "own.pem", true, None),
     ] {
         let met = meet(&server(broker), &client(ca, checks_names)).await;

@@ -102,7 +102,7 @@ async fn trust_ends_although_the_key_store_is_unusable() {
     files.join("trust.pem", "other.crt");
     assert_failed(server.refresh(&config, now_s()), KEY_STORE);
     let error = meet(&server, &alice).await.unwrap_err();
-    assert!(error.contains("unknown authority"), "{error}");
+    assert!(error.contains("unknown CA"), "{error}");
 }
 
 #[tokio::test]

@@ -142,10 +142,10 @@ fn paths_follow_the_times_and_constraints_of_their_authorities() {
     for (store, chain, days, why) in [
         ("root", "bob team short", 0, ""),
         ("root", "bob root eve short team", 0, ""),
-        ("root", "bob team", 0, "unknown authority"),
+        ("root", "bob team", 0, "unknown CA"),
         ("root team", "bob", 0, ""),
         ("team", "bob team short root", 0, ""),
-        ("team", "carol sales root", 0, "unknown authority"),
+        ("team", "carol sales root", 0, "unknown CA"),
         ("root", "bob team short", 2, "authority that has expired"),
         ("short", "bob team", 2, ""),
         ("root", "bob team short", -1, "not valid yet"),
@@ -180,7 +180,7 @@ fn authorities_with_the_same_name_are_distinguished_by_their_keys() {
         ("forged", "purpose"),
         ("of-forged", "name of a known one"),
         ("of-forged forged", "name of a known one"),
-        ("namesake-of-forged", "unknown authority"),
+        ("namesake-of-forged", "unknown CA"),
     ] {
         assert_outcome(
             verify(&files, "old new", chain, Role::Client, 0),

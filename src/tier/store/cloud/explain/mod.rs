@@ -23,20 +23,20 @@ pub(super) fn of_request(provider: Provider, cause: &Cause) -> Failure {
         }
         Cause::Rejected(Rejection::Error { status, region, .. }) => of_status(*status, region.as_deref()),
         Cause::Rejected(Rejection::Redirect { is_to_tls: true }) => {
-            "the store redirects to an address with https://; put that address into rsm.config.endpoint".into()
+            "the object store redirects to an address with https://; put that address into rsm.config.endpoint".into()
         }
         Cause::Rejected(Rejection::Redirect { .. }) => {
-            "the store redirects to another address, for which the signature is not valid; check rsm.config.endpoint and rsm.config.region".into()
+            "the object store redirects to another address, for which the signature is not valid; check rsm.config.endpoint and rsm.config.region".into()
         }
         Cause::Rejected(Rejection::ListOfBuckets) => {
-            format!("the store lists its buckets instead of objects; {ADDRESS_STYLE}")
+            format!("the object store lists its buckets instead of objects; {ADDRESS_STYLE}")
         }
         Cause::Rejected(Rejection::OldListing) => {
-            "the store cannot continue a listing; it must support ListObjectsV2".into()
+            "the object store cannot continue a listing; it must support ListObjectsV2".into()
         }
         Cause::Rejected(Rejection::WrongRange) => WRONG_RANGE.into(),
         Cause::Rejected(Rejection::Foreign) => {
-            "the response is not that of a store; check rsm.config.endpoint, and a proxy before the store".into()
+            "the response is not that of an object store; check rsm.config.endpoint, and any proxy in front of the object store".into()
         }
         Cause::OfObject { code } => match code.parse() {
             Ok(401 | 403) => denied(provider),
@@ -63,7 +63,7 @@ fn of_code(provider: Provider, code: &str, status: u16, region: Option<&str>) ->
         | "InvalidAuthenticationInfo"
         | "NoAuthenticationInformation" => {
             return format!(
-                "the store does not accept the access key, or its token has expired; check {configs}"
+                "the object store does not accept the access key, or its token has expired; check {configs}"
             );
         }
         "SignatureDoesNotMatch" => {
@@ -71,53 +71,53 @@ fn of_code(provider: Provider, code: &str, status: u16, region: Option<&str>) ->
         }
         "AuthenticationFailed" => {
             return format!(
-                "the store does not accept the credentials, or they have expired; check {configs}, and the clock of this machine"
+                "the object store does not accept the credentials, or they have expired; check {configs}, and the clock of this machine"
             );
         }
         "RequestTimeTooSkewed" => {
-            "the clock of this machine differs too much from that of the store; set it right, for example with NTP"
+            "the clock of this machine differs too much from that of the object store; set it right, for example with NTP"
         }
         "NoSuchBucket" => "the bucket does not exist; create it, or correct the URL",
         "ContainerNotFound" => "the container does not exist; create it, or correct the URL",
         // A read of an object does not get here.
         "NoSuchKey" => {
             return format!(
-                "the store takes the name of the bucket for that of an object; {ADDRESS_STYLE}"
+                "the object store treats the bucket name as an object name; {ADDRESS_STYLE}"
             );
         }
         "InvalidObjectState" | "BlobArchived" => {
-            "the object has been archived; restore it, and remove the bucket's rule that archives objects"
+            "the object has been archived; restore it, and remove the bucket's lifecycle rule that archives objects"
         }
         "AccessDenied" | "InsufficientAccountPermissions" | "AuthorizationPermissionMismatch" => {
             return denied(provider);
         }
         "AuthorizationFailure" => {
             return format!(
-                "the store denies access; check {configs}, and the network rules of the storage account"
+                "the object store denies access; check {configs}, and the network rules of the storage account"
             );
         }
         "RetentionPolicyNotMet"
         | "ObjectUnderActiveHold"
         | "BlobImmutableDueToPolicy"
         | "BlobImmutableDueToLegalHold" => {
-            "the store keeps the object because of a retention policy or a hold; protect old versions instead of current objects"
+            "the object store keeps the object because of a retention policy or a hold; protect old versions instead of current objects"
         }
         "PermanentRedirect" | "AuthorizationHeaderMalformed" | "InvalidRegion" => {
             return wrong_region(region);
         }
         _ if code.starts_with("KMS.") => {
             return format!(
-                "the store cannot use the KMS key, with the error {code}; check the state and the policy of the key"
+                "the object store cannot use the KMS key, with the error {code}; check the state and the policy of the key"
             );
         }
         _ if cause::is_about_space(code) => {
             return format!(
-                "the store has answered with the error {code}; raise the quota of the bucket, or free space in it"
+                "the object store has answered with the error {code}; raise the quota of the bucket, or free space in it"
             );
         }
         "SlowDown" | "ServerBusy" => return of_status(429, None),
         _ if status == 429 => return of_status(429, None),
-        _ => return format!("the store has answered with the error {code}"),
+        _ => return format!("the object store has answered with the error {code}"),
     };
     words.to_owned()
 }
@@ -128,20 +128,21 @@ fn of_status(status: u16, region: Option<&str>) -> String {
         301 => return wrong_region(region),
         407 => return PROXY_LOGIN.into(),
         429 => {
-            return "the store asks for fewer requests; that usually passes within minutes".into();
+            return "the object store is throttling requests; that usually ends within minutes"
+                .into();
         }
         401 | 403 => {
             "a proxy or a firewall probably denies access. Check the variables HTTPS_PROXY, HTTP_PROXY and NO_PROXY"
         }
         404 | 500.. => {
-            "if the store is restarting, wait. Otherwise, check the store, a proxy before it, and rsm.config.endpoint"
+            "if the object store is restarting, wait. Otherwise, check the object store, any proxy in front of it, and rsm.config.endpoint"
         }
         _ => "check rsm.config.endpoint",
     };
-    format!("the store or a proxy has answered with HTTP status {status}; {advice}")
+    format!("the object store or a proxy has answered with HTTP status {status}; {advice}")
 }
 
-const PROXY_LOGIN: &str = "the proxy demands a login; add it to the URL in the variable HTTPS_PROXY or HTTP_PROXY, or name the store in NO_PROXY";
+const PROXY_LOGIN: &str = "the proxy requires authentication; add the credentials to the URL in the variable HTTPS_PROXY or HTTP_PROXY, or list the object store in NO_PROXY";
 
 fn denied(provider: Provider) -> String {
     let needs = match provider {
@@ -153,7 +154,7 @@ fn denied(provider: Provider) -> String {
         }
         Provider::Google => "the service account needs the role Storage Object User",
     };
-    format!("the store denies access; {needs}")
+    format!("the object store denies access; {needs}")
 }
 
 fn wrong_region(region: Option<&str>) -> String {
@@ -166,12 +167,12 @@ fn wrong_region(region: Option<&str>) -> String {
 /// `why` comes from [`klamm_network::security::tls::reason`].
 fn of_tls(why: &str) -> String {
     // The second is the reason for a self-signed certificate on a machine without authorities.
-    if why.contains("unknown authority") || why.ends_with("is not valid") {
-        "the certificate of the store is not trusted; install its authority on this machine, or name it in the variable SSL_CERT_FILE".into()
+    if why.contains("unknown CA") || why.ends_with("is not valid") {
+        "the certificate of the object store is not trusted; install its CA certificate on this machine, or specify that file in the variable SSL_CERT_FILE".into()
     } else if why.contains("does not use TLS") {
-        "the store does not use TLS; rsm.config.endpoint must begin with http://".into()
+        "the object store does not use TLS; rsm.config.endpoint must begin with http://".into()
     } else {
-        format!("TLS with the store has failed: {why}")
+        format!("TLS with the object store has failed: {why}")
     }
 }
 
@@ -182,17 +183,17 @@ fn of_connection(text: &str) -> String {
     } else if has("tunnel error: failed to create") {
         "the proxy cannot be reached; check the variable HTTPS_PROXY"
     } else if has("tunnel error") {
-        "the proxy does not connect to the store; check its rules, or name the store in the variable NO_PROXY"
+        "the proxy does not connect to the object store; check its rules, or list the object store in the variable NO_PROXY"
     } else if has("dns error") {
-        "the name of the store cannot be resolved; check rsm.config.endpoint, and the region or the storage account"
+        "the name of the object store cannot be resolved; check rsm.config.endpoint, and the region or the storage account"
     } else if has("Connection refused") {
-        "the store refuses connections; check rsm.config.endpoint, and that the store runs"
+        "the object store refuses connections; check rsm.config.endpoint, and that the object store runs"
     } else if has("timed out") || has("deadline has elapsed") {
-        "the store has not answered in time; check rsm.config.endpoint and the network"
+        "the object store has not answered in time; check rsm.config.endpoint and the network"
     } else if let Some(error) = os_error(text) {
-        return format!("the connection to the store has failed: {error}");
+        return format!("the connection to the object store has failed: {error}");
     } else {
-        "the answer of the store is incomplete, or not that of a store; check rsm.config.endpoint"
+        "the answer of the object store is incomplete, or not that of an object store; check rsm.config.endpoint"
     };
     words.to_owned()
 }

@@ -134,7 +134,7 @@ fn errors_without_a_status_are_explained() {
         (
             "http://host?sig=THESECRET\nConnection reset by peer (os error 104)",
             true,
-            "connection to the store has failed",
+            "connection to the object store has failed",
         ),
     ] {
         let found = parts(of_request(Provider::S3, &Cause::of_text(text.into())));
