@@ -429,12 +429,12 @@ fn alter_configs_rejects_resources_as_kafka_does() {
         (
             (BROKER, "1"),
             &[("node.id", Some("5"))],
-            "InvalidRequest: Cannot update these configs dynamically: [node.id]",
+            "InvalidRequest: Cannot update these configs dynamically: [node.id]. Set them in the node's configuration file or with `klamm serve --set NAME=VALUE`, and restart the node.",
         ),
         (
             (BROKER, ""),
             &[("node.id", Some("5"))],
-            "InvalidRequest: Cannot update these configs dynamically: [node.id]",
+            "InvalidRequest: Cannot update these configs dynamically: [node.id]. Set them in the node's configuration file or with `klamm serve --set NAME=VALUE`, and restart the node.",
         ),
         (
             (BROKER, "1"),
@@ -623,4 +623,18 @@ fn describing_too_many_resources_is_rejected_with_the_limit() {
         let said = outcome(result.error_code, &result.error_message);
         assert!(said.contains(&format!("The limit is {limit} ")), "{said}");
     }
+}
+
+#[test]
+fn the_check_of_a_configuration_warns_about_a_value_without_effect() {
+    let at = crate::cli::terminal::Terminal::without_broker();
+    let checked = at.run("serve --check --set replica.fetch.min.bytes=5");
+    assert!(
+        checked.code == Some(0)
+            && checked
+                .stderr
+                .contains("replica.fetch.min.bytes=5 has no effect"),
+        "{}",
+        checked.stderr
+    );
 }

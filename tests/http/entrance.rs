@@ -31,7 +31,11 @@ fn one_port_serves_kafka_and_all_parts() {
         page.header("content-type").starts_with("text/html"),
         "{page:?}"
     );
-    http.get("/metrics").error(404);
+    for path in ["/metrics", "/healthz"] {
+        let message = http.get(path).error(404);
+        assert!(message.contains("http.listener"), "{message}");
+    }
+    assert_eq!(http.get("/nothing").error(404), "HTTP 404 Not Found");
     let refused = http.delete("/subjects");
     refused.error(405);
     assert_eq!(refused.header("allow"), "GET");

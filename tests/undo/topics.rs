@@ -48,6 +48,17 @@ fn topic_is_gone_for_clients_and_returns_with_its_id_configs_and_groups() {
 }
 
 #[test]
+fn without_a_backup_the_restore_of_an_intact_topic_does_not_suggest_replacing_it() {
+    let (_node, at, _client) = start(&[]);
+    at.ok("topic create intact");
+    let error = at.run("topic restore intact").stderr;
+    assert!(
+        error.contains("needs a backup") && !error.contains("--replace"),
+        "{error}"
+    );
+}
+
+#[test]
 fn queue_keeps_its_order_its_schedule_and_its_finished_jobs() {
     let (_node, at, mut client) = start(&[]);
     at.ok(CREATE_TOPIC);

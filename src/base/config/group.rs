@@ -122,7 +122,7 @@ pub(super) fn conflict(settings: &Settings, overrides: &Overrides) -> Option<Str
     let prefix = settings.text(BROKER.find(&format!("{key}.prefix"))?)?;
     if !topic.starts_with(prefix) {
         return Some(format!(
-            "{key} must begin with `{prefix}`, the value of {key}.prefix"
+            "{key} must begin with `{prefix}`, but is `{topic}`. Choose a name with this prefix, or change the broker config {key}.prefix"
         ));
     }
     (topic.starts_with("__")).then(|| format!("{key} must not begin with `__`"))
@@ -144,6 +144,17 @@ mod tests {
             assert_eq!(names.iter().filter(|it| *it == name).count(), 1);
         }
         assert_eq!(dead_letter_topic("g", Some("")), None);
+    }
+
+    #[test]
+    fn a_dead_letter_topic_without_the_prefix_is_rejected_for_that_reason() {
+        let chosen = overrides(&[("errors.deadletterqueue.topic.name", "jobs.dlq")]);
+        let message = conflict(&Settings::default(), &chosen).unwrap();
+        assert!(
+            message.contains("must begin with `dlq.`, but is `jobs.dlq`")
+                && !message.contains("__"),
+            "{message}"
+        );
     }
 
     #[test]

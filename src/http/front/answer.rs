@@ -27,6 +27,14 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The console sends this header, also to the registry. It has a form for the login, so the browser must
 /// not ask.
 const FROM_CONSOLE: &str = "x-klamm-console";
+/// Only `http.listener` serves these paths, but users look for them on the Kafka port.
+const MONITORING_PATHS: [&str; 5] = [
+    "/metrics",
+    "/healthz",
+    "/readyz",
+    "/in-sync",
+    "/connections",
+];
 
 const DEFAULT_HEADERS: [(HeaderName, &str); 3] = [
     (header::CACHE_CONTROL, "no-store"),
@@ -213,6 +221,12 @@ impl Entrance {
                     format!("HTTP 405 Method Not Allowed: {path} has {methods}"),
                 ))
             }
+            _ if MONITORING_PATHS.contains(&path) => Err(Error::new(
+                404,
+                format!(
+                    "HTTP 404 Not Found: {path} is served only at the address in the config http.listener. Use that address, or start the node with --set http.listener=HOST:PORT"
+                ),
+            )),
             _ => Err(Error::new(404, "HTTP 404 Not Found")),
         }
     }

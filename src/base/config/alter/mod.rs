@@ -271,7 +271,7 @@ fn judge(
     }
     if !fixed.is_empty() {
         return Err(Refused::request(format!(
-            "Cannot update these configs dynamically: [{}]",
+            "Cannot update these configs dynamically: [{}]. Set them in the node's configuration file or with `klamm serve --set NAME=VALUE`, and restart the node.",
             fixed.join(", ")
         )));
     }

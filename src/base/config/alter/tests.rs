@@ -71,7 +71,7 @@ fn topics_are_altered_as_by_kafka() {
             "retention.mss",
             Op::Set,
             Some("5"),
-            "40: Unknown topic config name: retention.mss; the nearest is retention.ms",
+            "40: Unknown topic config name: retention.mss; the closest match is retention.ms",
         ),
         (
             &[],
@@ -184,13 +184,13 @@ fn brokers_are_altered_as_by_kafka() {
             "log.retention.hours",
             Op::Set,
             Some("5"),
-            "42: Cannot update these configs dynamically: [log.retention.hours]",
+            "42: Cannot update these configs dynamically: [log.retention.hours]. Set them in the node's configuration file or with `klamm serve --set NAME=VALUE`, and restart the node.",
         ),
         (
             "node.id",
             Op::Set,
             Some("5"),
-            "42: Cannot update these configs dynamically: [node.id]",
+            "42: Cannot update these configs dynamically: [node.id]. Set them in the node's configuration file or with `klamm serve --set NAME=VALUE`, and restart the node.",
         ),
         ("node.id", Op::Delete, None, "nothing"),
         (
@@ -215,7 +215,7 @@ fn brokers_are_altered_as_by_kafka() {
             "log.retention.msec",
             Op::Set,
             Some("1"),
-            "40: Unknown broker config name: log.retention.msec; the nearest is log.retention.ms",
+            "40: Unknown broker config name: log.retention.msec; the closest match is log.retention.ms",
         ),
         (
             "max.connections.per.ip",

@@ -24,7 +24,8 @@ keys! {
 
         /// Has no effect, because a leader sends new records to its followers at once. klamm warns if it is set
         /// to another value than the default.
-        "replica.fetch.min.bytes" = "1": i32 { bytes, at_least(0) }
+        "replica.fetch.min.bytes" = "1": i32
+            { bytes, at_least(0), effective_only("1", "a leader sends new records to its followers at once") }
 
         /// Maximum bytes of one partition in a message to a follower. A larger first batch is sent
         /// whole. Up to four times as much can be in flight per partition.

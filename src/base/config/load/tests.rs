@@ -140,6 +140,16 @@ fn value_without_effect_is_reported_and_the_node_starts() {
 }
 
 #[test]
+fn a_minimum_size_of_replica_fetches_is_reported_as_without_effect() {
+    let settings = load(file("replica.fetch.min.bytes = 5")).unwrap();
+    let told: Vec<_> = settings.without_effect().collect();
+    assert!(
+        matches!(told[..], [("replica.fetch.min.bytes", "5", _)]),
+        "{told:?}"
+    );
+}
+
+#[test]
 fn variables_of_a_kubernetes_service_are_ignored() {
     let links = [
         "KLAMM_SERVICE_HOST",
