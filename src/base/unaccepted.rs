@@ -40,7 +40,7 @@ impl Reason {
         }
     }
 
-    /// `3 jobs were given up, because workers rejected them`.
+    /// `3 jobs were archived, because workers rejected them`.
     pub fn sentence(self, jobs: i64) -> String {
         let (were, they, them) = match jobs {
             1 => ("was", "it", "it"),

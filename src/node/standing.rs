@@ -200,7 +200,7 @@ mod tests {
         for (nodes, voters, words) in [
             (1, 1, "1 node, 1 voter: add two more nodes"),
             (2, 1, "2 nodes, 1 voter: add a third node"),
-            (3, 1, "3 nodes, 1 voter: the other nodes get a vote"),
+            (3, 1, "3 nodes, 1 voter: the other nodes become voters"),
             (3, 3, "3 nodes, 3 voters: any one may fail"),
             (4, 3, "4 nodes, 3 voters: any one may fail"),
             (

@@ -148,7 +148,7 @@ fn start_that_the_cluster_refuses_is_no_gap() {
     Launch::with(&["audit.enable=false"])
         .data(nodes[2].data())
         .refused()
-        .says(&["more open"]);
+        .says(&["less secure"]);
     nodes[2].start_again();
     eventually("a check without a gap", || {
         (at.run("audit --check").code == Some(0)).then_some(())

@@ -158,7 +158,9 @@ fn dead_letters_wait_until_their_owner_has_the_rights() {
         None
     );
     queue.reject();
-    queue.0.wait_until_it_says("lacks the right READ on jobs");
+    queue
+        .0
+        .wait_until_it_says("lacks the permission READ on jobs");
     queue.rule("tuner", ALLOW, "READ topic jobs");
     queue.0.kill();
     queue.0.start_again();
@@ -166,7 +168,7 @@ fn dead_letters_wait_until_their_owner_has_the_rights() {
     eventually("a fetch", || worker.fetch(1, 100).ok());
     queue
         .0
-        .wait_until_it_says("lacks the right CREATE on dlq.jobs");
+        .wait_until_it_says("lacks the permission CREATE on dlq.jobs");
     // A super user takes over.
     configure(&mut queue.connect("admin"), GROUP_TYPE, GROUP, &[TOPIC]);
     queue.wait_for_letter();
@@ -216,5 +218,5 @@ fn groups_of_the_owner_only_deny() {
     queue.reject();
     queue
         .0
-        .wait_until_it_says("lacks the right WRITE on dlq.jobs");
+        .wait_until_it_says("lacks the permission WRITE on dlq.jobs");
 }

@@ -173,7 +173,7 @@ fn an_offline_partition_holds_back_only_its_own_transactions() {
     eventually("the refusal", || {
         let ran = at.run("backup now");
         assert_eq!((ran.code, &*ran.stdout), (Some(1), ""), "{}", ran.stderr);
-        ran.stderr.contains("would be torn").then_some(())
+        ran.stderr.contains("partial transactions").then_some(())
     });
     let (newer, _) = restored(&new.at, &directory, "");
     assert_eq!(committed(&newer.at, "t"), numbers(0..2));

@@ -343,7 +343,7 @@ fn a_secured_cluster_comes_back_secured_with_its_users_and_acls() {
         "backup restore --from-bucket {} --data restored",
         directory.url()
     ));
-    Served::refused(&at, &serve("--data restored"), &["more open"]);
+    Served::refused(&at, &serve("--data restored"), &["less secure"]);
     let node = Served::start(&at, &serve("--data restored --secure --secret-file secret"));
     let bob = format!(
         "-b {} --user bob --password-file pw --ca data/security/ca.pem",

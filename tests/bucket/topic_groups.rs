@@ -125,7 +125,7 @@ fn assert_running_consumer_skips_and_repeats_nothing(protocol: &str) {
     assert_eq!(eventually("a new record", poll), 2);
     let report = site.at.run("doctor --output json").stdout;
     assert!(!report.contains("max.poll.interval.ms"), "{report}");
-    assert!(report.contains("the restore of a topic"), "{report}");
+    assert!(report.contains("a topic was restored"), "{report}");
 }
 
 #[test]

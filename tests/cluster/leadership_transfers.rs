@@ -106,7 +106,7 @@ fn stop_that_must_go_on_reports_what_it_may_lose() {
     assert!(status.success(), "{said}");
     let report = said
         .lines()
-        .find(|it| it.contains("no successor has confirmed these records"));
+        .find(|it| it.contains("no follower has confirmed these records"));
     let report = report.expect(&said);
     assert!(
         report.contains("orders-0") && report.contains("last_offset=24"),

@@ -126,7 +126,7 @@ secured("the commands of a topic make the same changes", async ({ node, user, pa
   await runInstead();
   await user.seesColumn("Partitions", "Partition", ["0", "1", "2"]);
 
-  await user.click("Settings", "link");
+  await user.click("Configs", "link");
   await user.field("retention.ms").fill("");
   await user.field("cleanup.policy").fill("compact,delete");
   await user.click("Save");

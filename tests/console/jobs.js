@@ -106,14 +106,14 @@ scenario(
     await user.sees("No messages");
     assert.match(retention(), /604800000/);
 
-    await user.click("Settings", "link");
+    await user.click("Configs", "link");
     await user.field("retention.ms").fill("12");
     await user.click("Save");
     await user.sees("Do you mean 12 ms?");
     assert.ok(await page.getByRole("dialog").getByRole("button", { name: "Change" }).isDisabled());
     await user.confirm("12 hours");
     await user.confirm("Change");
-    await user.sees("Changed 1 setting");
+    await user.sees("Changed 1 config");
     assert.match(retention(), /43200000/);
 
     node.shell("echo a | klamm produce audit --partition 0 && echo b | klamm produce audit --partition 1");

@@ -81,8 +81,8 @@ async function lookAround(user, page) {
   await user.click("orders", "link");
   await user.seesColumn("Messages", "Value", ["visible"]);
   assert.equal(await page.getByRole("link", { name: "Produce" }).count(), 0);
-  await user.click("Settings", "link");
-  await user.sees("lacks the right DESCRIBE_CONFIGS on topic orders");
+  await user.click("Configs", "link");
+  await user.sees("lacks the permission DESCRIBE_CONFIGS on topic orders");
 }
 
 scenario("an administrator creates a user, who sees only what the rules allow", async (user, page) => {

@@ -49,13 +49,13 @@ scenario("a topic is created, changed, and deleted after a question", async (use
   await user.confirm("Add");
   await user.seesColumn("Partitions", "Partition", ["0", "1", "2"]);
 
-  await user.click("Settings", "link");
+  await user.click("Configs", "link");
   assert.equal(await user.field("retention.ms").inputValue(), "3d");
   await user.click("Use the default (7d)");
   await user.field("retention.bytes").fill("1GiB");
   await user.click("Save");
   await user.confirm("Change");
-  await user.sees("Changed 2 settings");
+  await user.sees("Changed 2 configs");
   const set = node.shell("klamm config describe --topic=-changed");
   assert.ok(set.includes("1073741824") && !set.includes("retention.ms"), set);
 
@@ -83,7 +83,7 @@ scenario("on a phone, the Save bar leaves the edited setting visible, and Enter 
   await eventually(async () => assert.ok(await user.canSee(field)));
   await page.keyboard.press("Enter");
   await user.confirm("Change");
-  await user.sees("Changed 1 setting");
+  await user.sees("Changed 1 config");
 });
 
 scenario("a compacted topic says that it cannot be emptied before its name is asked for", async (user, page) => {

@@ -40,7 +40,7 @@ fn jobs_that_are_given_up_are_counted_and_reported_also_after_a_kill() {
     worker.acknowledge(&answers).unwrap();
     assert_eq!(worker.take(1), [(2, 2)]);
     worker.acknowledge(&[(2, RELEASE)]).unwrap();
-    let failed = "1 job was given up, because it failed share.delivery.count.limit times";
+    let failed = "1 job was archived, because it failed share.delivery.count.limit times";
     wait_for_output(&broker, "cluster events --group workers", failed);
     broker.wait_until_it_says(failed);
 

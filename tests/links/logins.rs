@@ -137,7 +137,7 @@ fn a_token_file_is_read_again_only_if_the_node_allows_it() {
     let next = Issuer::new("b");
     files.file("keys", next.keys());
     files.file("token", next.token(json!({})) + "\r\n");
-    other.await_status("cannot log in");
+    other.await_status("cannot authenticate");
     files.ok_with(
         "a\n",
         &format!("produce t -b {} --command-config login", source.address()),

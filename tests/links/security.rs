@@ -55,7 +55,7 @@ fn a_link_needs_rights_on_both_sides_and_never_shows_its_login() {
     here.fails(
         1,
         "link alter old --from 127.0.0.1:1 --command-config admin",
-        &["needs the login again"],
+        &["credentials must be given again"],
     );
     here.fails(
         1,

@@ -178,7 +178,7 @@ mod tests {
             ),
             (
                 "listener.name.sasl_ssl.plain.ssl.client.auth=none",
-                "unknown key",
+                "unknown config",
             ),
         ] {
             let problems = set(&[argument]).unwrap_err();

@@ -512,7 +512,7 @@ fn jobs_that_were_given_up_are_a_note_for_a_day() {
         last_offset: 0,
     }];
     assert_eq!(world.problems(3600, |_| {}), []);
-    world.assert_says("50 jobs were given up");
+    world.assert_says("50 jobs were archived");
     assert_eq!(world.run(1, |world| world.second += 86_400), []);
 }
 

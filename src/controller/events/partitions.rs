@@ -163,7 +163,7 @@ fn sentence(what: What, affected: &Affected, because: &str) -> (Kind, String) {
         ),
         What::MoveBegun => (
             Kind::MoveBegun,
-            format!("A reassignment of replicas began{from}{to}{because}"),
+            format!("The reassignment of replicas{from}{to} began{because}"),
         ),
         What::MoveCancelled => (
             Kind::MoveCancelled,

@@ -11,9 +11,12 @@ pub fn drain_events(new: &BalanceState, before: &MetadataImage) -> Vec<Event> {
         let (kind, what) = match old.contains(id) {
             false => (
                 Kind::NodeDrained,
-                "was drained, so it leads only if no other replica can",
+                "was drained, so it is a partition leader only if no other replica can be",
             ),
-            true => (Kind::NodeResumed, "was resumed, so it may lead again"),
+            true => (
+                Kind::NodeResumed,
+                "was resumed, so it can be a partition leader again",
+            ),
         };
         Event::new(kind, format!("Node {id} {what}.")).node(*id)
     });

@@ -155,12 +155,12 @@ fn followers_and_moves_are_reported_with_their_nodes() {
         [
             "[t-0] Node 2 left the in-sync replicas, because it copied nothing from its leader, node 1, or did not catch up within replica.lag.time.max.ms.",
             "[t-0] Node 2 joined the in-sync replicas, because it has caught up with the leader.",
-            "[t-0] Replicas began to move from node 1 to node 3, because of a test.",
-            "[t-0] The move of replicas from node 1 to node 3 was cancelled, because of a test.",
-            "[t-0] Replicas began to move from node 1 to node 3, because of a test.",
+            "[t-0] The reassignment of replicas from node 1 to node 3 began, because of a test.",
+            "[t-0] The reassignment of replicas from node 1 to node 3 was canceled, because of a test.",
+            "[t-0] The reassignment of replicas from node 1 to node 3 began, because of a test.",
             "[t-0] Node 3 joined the in-sync replicas, because it has caught up with the leader.",
             "[t-0] The leader changed from node 1 to node 3, because the leader's replica was reassigned.",
-            "[t-0] The move of replicas from node 1 to node 3 ended, because the new replicas are in sync.",
+            "[t-0] The reassignment of replicas from node 1 to node 3 ended, because the new replicas are in sync.",
             "[t-0] The removal of replicas from node 2 began, because of a test.",
             "[t-0] Replicas were removed from node 2, because the others have the records on disk.",
         ]

@@ -130,7 +130,7 @@ impl Trouble {
                     "Node {node} has metadata that the rest of the cluster has lost, probably because the disk of a node was rolled back to a snapshot. Node {node} serves nothing, and keeps its data."
                 ),
                 format!(
-                    "To continue with the state of the cluster, wipe node {node}: stop it, move its data directory aside, and start it with an empty one and --join. To continue with the state of node {node}, stop all nodes, run `klamm cluster recover --from-this-node --data DIR` on node {node}, and wipe the others. Either way, the cluster loses the records that only wiped nodes have. `klamm topic describe` shows where the replicas are, and `klamm dump` reads the moved directories."
+                    "To continue with the state of the cluster, wipe node {node}: stop it, move its data directory away, and start it with an empty one and --join. To continue with the state of node {node}, stop all nodes, run `klamm cluster recover --from-this-node --data DIR` on node {node}, and wipe the others. Either way, the cluster loses the records that only wiped nodes have. `klamm topic describe` shows where the replicas are, and `klamm dump` reads the moved directories."
                 ),
             ),
         };

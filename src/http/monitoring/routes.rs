@@ -24,9 +24,9 @@ const HTML: &str = "text/html; charset=utf-8";
 
 const INDEX: &str = "<!doctype html><html lang=\"en\"><title>klamm</title><h1>klamm</h1><ul>\
 <li><a href=\"/metrics\">metrics</a>, for Prometheus\
-<li><a href=\"/healthz\">healthz</a>: the process lives\
-<li><a href=\"/readyz\">readyz</a>: the broker serves\
-<li><a href=\"/in-sync\">in-sync</a>: it has caught up since its start\
+<li><a href=\"/healthz\">healthz</a>: the process is running\
+<li><a href=\"/readyz\">readyz</a>: the node serves clients\
+<li><a href=\"/in-sync\">in-sync</a>: the node has caught up since its start\
 <li><a href=\"/connections\">connections</a>: the connected clients\
 </ul></html>\n";
 

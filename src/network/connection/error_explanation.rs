@@ -3,7 +3,7 @@
 use klamm_base::ErrorCode;
 
 /// The message for INVALID_TOPIC_EXCEPTION if the topic exists and its name is valid.
-pub const OWN_TOPIC: &str = "only brokers write to this internal topic";
+pub const OWN_TOPIC: &str = "only brokers write to this topic, because it is internal";
 
 /// A sentence without a full stop. `None` if the code's name is clear enough, or if users do not
 /// see the code.

@@ -335,7 +335,7 @@ mod tests {
             (&[(14, 99)][..], 14, "no batch begins"),
             (&[(14, 200)], 14, "offset 15 begins"),
             (&[(20, 300)], 20, "end at 300"),
-            (&[(14, 100), (13, 200)], 13, "go back"),
+            (&[(14, 100), (13, 200)], 13, "out of order"),
         ] {
             let found = offset_index(entries, 0);
             assert!(
@@ -377,7 +377,7 @@ mod tests {
         assert_eq!(time_index(&[], false), []);
         for (entries, sealed, word) in [
             (&[(450, 11)][..], false, "has 500"),
-            (&[(500, 11), (450, 14)], false, "go back"),
+            (&[(500, 11), (450, 14)], false, "out of order"),
             (&[(500, 11)], true, "sealed segment is 900"),
             (&[(950, 16)], false, "after the last one of the segment, 15"),
         ] {

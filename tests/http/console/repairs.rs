@@ -200,7 +200,7 @@ fn redrive_names_each_missing_right() {
     ] {
         assert_eq!(new_letters(&alice), None);
         let message = alice.call("POST", REDRIVE, json!({})).error(40301);
-        let right = format!("lacks the right {} on", operation.name());
+        let right = format!("lacks the permission {} on", operation.name());
         assert!(
             message.contains(&right) && message.contains(name),
             "{message}"

@@ -145,7 +145,7 @@ fn every_route_checks_rights() {
         let path = format!("/console/api/{path}");
         if matches!(denied, Refused) {
             let refusal = bob.call(method, &path, body).body;
-            if !refusal.contains(" lacks the right ") {
+            if !refusal.contains(" lacks the permission ") {
                 unnamed.push(format!("{method} {path}: {refusal}"));
             }
         }

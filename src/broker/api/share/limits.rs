@@ -48,6 +48,6 @@ fn check_count(count: usize, existing: usize, more: usize, what: &str) -> Result
         return Ok(());
     }
     let message =
-        format!("The request names {count} {what}. The limit is {more} more than the cluster has.");
+        format!("The request lists {count} {what}. The limit is {more} more than the cluster has.");
     refuse(ErrorCode::InvalidRequest, message)
 }

@@ -33,7 +33,7 @@ pub fn closed(why: Closing, cause: &str, protocol: Protocol) -> Finding {
     let advice = match why {
         Closing::OtherProtocol => &use_protocol(protocol),
         Closing::TlsHandshake => {
-            "The client must trust the broker's certificate authority, and connect to a name in its certificate. With ssl.client.auth=required, it needs a certificate, too."
+            "The client must trust the broker's CA, and connect to a name in its certificate. With ssl.client.auth=required, it needs a certificate, too."
         }
         Closing::LargeRequest => {
             "Send smaller requests, or raise socket.request.max.bytes. If the program is not a Kafka client, correct its port."

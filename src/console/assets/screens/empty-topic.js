@@ -38,7 +38,7 @@ function Confirm({ topic: { name, partitions }, reload, onClose }) {
       isPossible &&
       html`<p>All its messages are deleted: <b>${plural(sum(partitions.map((it) => it.end - it.start)), "message")}</b> now.</p>
       <${JobsWarning} ...${data} /><${Undo} topic=${name} />
-      <p>The topic keeps its partitions and settings, and offsets continue from the present end.</p>`
+      <p>The topic keeps its partitions and configs, and offsets continue from the present end.</p>`
     }
   <//>`;
 }

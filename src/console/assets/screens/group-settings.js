@@ -9,7 +9,7 @@ import { Table } from "../ui/table.js";
 
 const COLUMNS = [
   {
-    title: "Setting",
+    title: "Config",
     main: true,
     wrap: true,
     cell: (it) => html`<code>${it.name}</code> ${it.is_set && html`<${Badge} tone="accent">changed<//>`}`,
@@ -19,10 +19,10 @@ const COLUMNS = [
 
 export function GroupSettings({ group: { name, settings } }) {
   if (!settings) {
-    return html`<${Content}><${Empty} icon="lock" title="You may not see this">The settings need the permission DESCRIBE_CONFIGS on group ${visible(name)}.<//><//>`;
+    return html`<${Content}><${Empty} icon="lock" title="You may not see this">The configs need the permission DESCRIBE_CONFIGS on group ${visible(name)}.<//><//>`;
   }
   const hint = html`<span class="muted">Change them with <code>klamm config alter --group</code></span>`;
   return html`<${Content} command=${klamm("config describe", [], { group: name, all: true })}>
-    <${Card} title="Settings" actions=${hint}><${Table} label="Settings" columns=${COLUMNS} rows=${settings} /><//>
+    <${Card} title="Configs" actions=${hint}><${Table} label="Configs" columns=${COLUMNS} rows=${settings} /><//>
   <//>`;
 }

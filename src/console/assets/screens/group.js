@@ -163,7 +163,7 @@ function Delete({ group: { name, member_count, deletion_warning }, section }) {
 const OF_SHARE_GROUPS = [
   ["pending", "Pending jobs", Jobs],
   ["dead-letters", "Dead letters", DeadLetters],
-  ["settings", "Settings", GroupSettings],
+  ["settings", "Configs", GroupSettings],
 ];
 
 export function Group({ section, name, tab = "", query }) {

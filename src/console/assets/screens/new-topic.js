@@ -61,9 +61,9 @@ function Form({ query }) {
               hint="Copies of each partition, on different nodes." ...${bind("replicas")} />
           </div>
         <//>
-        <${Card} title="Settings" actions=${html`<span class="muted extra">Sizes and times take units: 10GiB, 7d.</span>`}>
+        <${Card} title="Configs" actions=${html`<span class="muted extra">Sizes and times take units: 10GiB, 7d.</span>`}>
           ${rows(true)}
-          <details><summary>All other settings</summary>${rows(false)}</details>
+          <details><summary>All other configs</summary>${rows(false)}</details>
         <//>
         <${Failure} error=${error} />
         <div class="actions">

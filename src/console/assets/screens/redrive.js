@@ -97,7 +97,7 @@ export function SendBack({ group, counted, mayForget, onEnd, onClose }) {
     </ul>
     <p>Each is appended to its partition again, so every group that reads the topic gets it again. Messages that you have produced again by hand are sent, too.</p>
     ${counted.unwritable.map((topic) => html`<${Notice} tone="warn">You lack the permission WRITE on topic ${topic}, so its messages are skipped.<//>`)}
-    ${mayForget && html`<${Check} checked=${forgets} onChange=${setForgets}>Give up the dead letters that cannot be sent<//>`}
+    ${mayForget && html`<${Check} checked=${forgets} onChange=${setForgets}>Discard the dead letters that cannot be sent<//>`}
     ${sent && !sent.isDone && html`<p role="status">Sent ${count(recordsOf(sent))} so far. If you cancel, the next run continues from there.</p>`}
   <//>`;
 }

@@ -82,12 +82,12 @@ function Save({ topic, settings, changes, onChange, onSaved, onClose }) {
   const unclear = withoutUnit(pairs, settings);
   async function action() {
     await api(path`topics/${topic}/settings`, { method: "PUT", body });
-    toast(`Changed ${plural(pairs.length, "setting")}`);
+    toast(`Changed ${plural(pairs.length, "config")}`);
     onSaved();
   }
   const line = (it) =>
     html`<li><code>${it.name}</code>: ${it.value ?? it.default} → <b>${changes[it.name] || `${it.default} (default)`}</b></li>`;
-  return html`<${Ask} title="Change ${plural(pairs.length, "setting")}?" verb="Change" danger=${Boolean(warning)} disabled=${unclear.length > 0 || !preview.data} command=${command} action=${action} onClose=${onClose}>
+  return html`<${Ask} title="Change ${plural(pairs.length, "config")}?" verb="Change" danger=${Boolean(warning)} disabled=${unclear.length > 0 || !preview.data} command=${command} action=${action} onClose=${onClose}>
     <ul class="findings">${settings.filter((it) => it.name in changes).map(line)}</ul>
     <${UnitQuestions} pairs=${unclear} onAnswer=${onChange} />
     <${Failure} error=${preview.error} retry=${preview.reload} />
@@ -141,12 +141,12 @@ export function Settings({ topic, query, reload }) {
         ) => html`<${Setting} key=${it.name} setting=${it} value=${typed[it.name] ?? it.value ?? ""} isEdited=${it.name in changes}
         disabled=${!topic.rights.includes("ALTER_CONFIGS")} onChange=${(value) => onChange(it.name, value)} />`,
       )}
-      ${!shown.length && html`<p class="padded muted">No setting matches.</p>`}
+      ${!shown.length && html`<p class="padded muted">No config matches.</p>`}
     <//>`;
   }
   return html`<${Content} narrow command=${klamm("config describe", keys, { topic: topic.name, all: !keys.length, documentation: true })}>
     <div class="toolbar">
-      <${FilterBox} label="Filter settings" />
+      <${FilterBox} label="Filter configs" />
       <span class="muted extra">Sizes and times take units: 10GiB, 7d.</span>
       <span class="gap" />
       ${topic.rights.includes("DELETE") && !topic.internal && html`${!topic.mirror && html`<${EmptyTopic} topic=${topic} reload=${reload} />`}<${Delete} topic=${topic} />`}

@@ -25,7 +25,7 @@ const TABS = new Map([
   ["", ["Messages", Messages]],
   ["partitions", ["Partitions", Partitions]],
   ["consumers", ["Consumers", Consumers]],
-  ["settings", ["Settings", Settings]],
+  ["settings", ["Configs", Settings]],
 ]);
 
 const READING = ["READ", "DESCRIBE", "DESCRIBE_CONFIGS"];

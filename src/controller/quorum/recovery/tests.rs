@@ -288,7 +288,7 @@ fn recovery_is_refused_unless_it_is_safe() {
     };
     assert!(refusal(&[4], &[1]).contains("a majority of the voters is not lost"));
     assert!(refusal(&[1], &[2, 9]).contains("node 9 is not one of the other nodes"));
-    assert!(refusal(&[7], &[]).contains("is no data directory"));
+    assert!(refusal(&[7], &[]).contains("is not the data directory"));
     let unclear = read(&disk, &[4], RecoveryOptions::default()).err().unwrap();
     assert!(
         unclear

@@ -30,7 +30,7 @@ impl GroupShard {
                 _ if records.iter().any(stores_member) => {
                     format!("{member} changed its subscription")
                 }
-                _ => "its topics, their partitions or its settings have changed".into(),
+                _ => "its topics, their partitions or its configs have changed".into(),
             }
         });
     }

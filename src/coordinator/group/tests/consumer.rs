@@ -610,7 +610,7 @@ fn rebalances_name_their_cause() {
     let events = fleet.world.events();
     let causes = [
         "joined.",
-        "its settings have changed.",
+        "its configs have changed.",
         "was removed: its session expired.",
     ];
     assert_eq!(events.len(), 3, "{events:?}");

@@ -254,7 +254,7 @@ fn decimal_that_depends_on_the_spelling_is_rejected_unless_that_is_stated() {
         let stated = encode(&schema, &typed, Avro).unwrap();
         let assumed = schema.encode_unambiguous(&typed, None, &mut out);
         if is_ambiguous {
-            assert_fails(assumed, "state the spelling");
+            assert_fails(assumed, "set the spelling option");
         } else {
             assert_eq!((assumed, out), (Ok(()), stated));
         }

@@ -16,7 +16,7 @@ fn chain(length: usize, link: &str, last: &str) -> Schema {
 
 fn assert_too_much_work(schema: &Schema, record: &str) {
     let error = encoded(schema, record).unwrap_err();
-    assert!(error.contains("limit of work"), "{error}");
+    assert!(error.contains("complexity limit"), "{error}");
 }
 
 #[test]

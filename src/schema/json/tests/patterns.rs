@@ -96,7 +96,7 @@ fn ordinary_patterns_work_on_long_texts() {
 fn lookarounds_count_toward_the_limit_of_work() {
     let schema = with("pattern", &("(?=a*b)".repeat(20) + "!"));
     let error = checked(&schema, &("a".repeat(2000) + "b")).unwrap_err();
-    assert!(error.contains("limit of work"), "{error}");
+    assert!(error.contains("complexity limit"), "{error}");
     let deepest = "(?>".repeat(100) + "a" + &")?+".repeat(100);
     assert_eq!(checked(&with("pattern", &deepest), "a"), Ok(()));
 }

@@ -546,7 +546,7 @@ fn destination<'a>(
     if topic.is_internal() && !may_write_to_internal(cx, topic.name()) {
         return Err(Refusal::new(
             ErrorCode::InvalidTopicException,
-            "clients cannot write to this internal topic",
+            "clients cannot write to this topic, because it is internal",
         ));
     }
     Ok((topic, partition))

@@ -92,12 +92,12 @@ mod tests {
     #[test]
     fn groups_are_never_dropped() {
         for (name, claims, reason) in [
-            ("groups", json!({"groups": ["a", 7]}), "list of texts"),
-            ("groups", json!({"groups": [["a"]]}), "list of texts"),
-            ("groups", json!({"groups": {"a": true}}), "list of texts"),
-            ("groups", json!({"groups": null}), "list of texts"),
+            ("groups", json!({"groups": ["a", 7]}), "list of strings"),
+            ("groups", json!({"groups": [["a"]]}), "list of strings"),
+            ("groups", json!({"groups": {"a": true}}), "list of strings"),
+            ("groups", json!({"groups": null}), "list of strings"),
             ("groups", json!({"groups": "/".repeat(33)}), "32 levels"),
-            ("a.b", json!({"a": ["b"]}), "list of texts"),
+            ("a.b", json!({"a": ["b"]}), "list of strings"),
             ("groups", json!({"groups": vec!["a"; 1001]}), "1001 groups"),
             (
                 "groups",

@@ -123,7 +123,7 @@ pub(super) fn check_id_token(
     let skew_ms = i64::from(config.tokens.sasl_oauthbearer_clock_skew_seconds) * 1000;
     if ahead_ms > skew_ms || expires_ms <= now_ms {
         return Err(format!(
-            "the clock of the provider is {} {} that of this node; set the clocks right. sasl.oauthbearer.clock.skew.seconds is for small differences",
+            "the clock of the provider is {} {} that of this node; synchronize the clocks. sasl.oauthbearer.clock.skew.seconds is for small differences",
             duration(ahead_ms.saturating_abs()),
             if ahead_ms > 0 { "ahead of" } else { "behind" }
         ));

@@ -75,7 +75,7 @@ fn certificate_replaces_a_valid_one_only_while_it_is_valid() {
     files.join("broker.pem", "new.key new.crt team.crt");
     let in_days = |days| server.refresh(&config, now_s() + days * DAY_S);
     assert_failed(in_days(11), "has expired");
-    assert_failed(in_days(2), "intermediate authority");
+    assert_failed(in_days(2), "intermediate CA");
     assert_failed(in_days(-1), "not valid yet");
     assert_eq!(server.expires_s(), before);
     assert_eq!(

@@ -61,20 +61,16 @@ fn only_authorities_of_a_trust_store_can_sign() {
     let files = Files::new();
     files.sign("root", "root", AUTHORITY);
     for (issuer, extensions, why) in [
-        ("alice", LEAF, "no authority"),
-        ("alice", "subjectKeyIdentifier=hash", "no authority"),
-        (
-            "alice",
-            "keyUsage=digitalSignature,keyCertSign",
-            "no authority",
-        ),
+        ("alice", LEAF, "not a CA"),
+        ("alice", "subjectKeyIdentifier=hash", "not a CA"),
+        ("alice", "keyUsage=digitalSignature,keyCertSign", "not a CA"),
         (
             "alice",
             "basicConstraints=CA:TRUE\nkeyUsage=digitalSignature",
-            "no authority",
+            "not a CA",
         ),
-        ("root", LEAF, "no authority"),
-        ("root", "", "no authority"),
+        ("root", LEAF, "not a CA"),
+        ("root", "", "not a CA"),
         ("root", AUTHORITY, ""),
         ("alice", "", ""),
     ] {
@@ -146,7 +142,7 @@ fn paths_follow_the_times_and_constraints_of_their_authorities() {
         ("root team", "bob", 0, ""),
         ("team", "bob team short root", 0, ""),
         ("team", "carol sales root", 0, "unknown CA"),
-        ("root", "bob team short", 2, "authority that has expired"),
+        ("root", "bob team short", 2, "CA that has expired"),
         ("short", "bob team", 2, ""),
         ("root", "bob team short", -1, "not valid yet"),
         ("root", "bob team short", 11, "other side has expired"),
@@ -178,8 +174,8 @@ fn authorities_with_the_same_name_are_distinguished_by_their_keys() {
         ("of-new", ""),
         ("namesake-of-new", ""),
         ("forged", "purpose"),
-        ("of-forged", "name of a known one"),
-        ("of-forged forged", "name of a known one"),
+        ("of-forged", "name of a trusted one"),
+        ("of-forged forged", "name of a trusted one"),
         ("namesake-of-forged", "unknown CA"),
     ] {
         assert_outcome(

@@ -75,7 +75,7 @@ fn of_code(provider: Provider, code: &str, status: u16, region: Option<&str>) ->
             );
         }
         "RequestTimeTooSkewed" => {
-            "the clock of this machine differs too much from that of the object store; set it right, for example with NTP"
+            "the clock of this machine differs too much from that of the object store; synchronize it, for example with NTP"
         }
         "NoSuchBucket" => "the bucket does not exist; create it, or correct the URL",
         "ContainerNotFound" => "the container does not exist; create it, or correct the URL",

@@ -29,7 +29,7 @@ fn response(status: u16, code: &str) -> Cause {
 fn responses_are_explained_and_only_passing_ones_are_repeated() {
     use Provider::{Azure, Google, S3};
     for (provider, status, code, is_repeated, words) in [
-        (S3, 503, "SlowDown", true, "fewer requests"),
+        (S3, 503, "SlowDown", true, "throttling requests"),
         (S3, 500, "InternalError", true, "InternalError"),
         (S3, 400, "RequestTimeout", true, "RequestTimeout"),
         (S3, 502, "", true, "502"),
@@ -49,9 +49,9 @@ fn responses_are_explained_and_only_passing_ones_are_repeated() {
         ),
         (S3, 400, "KMS.ThrottlingException", true, "KMS"),
         (S3, 403, "", false, "proxy"),
-        (S3, 407, "", false, "proxy demands a login"),
+        (S3, 407, "", false, "proxy requires authentication"),
         (S3, 301, "", false, "rsm.config.region"),
-        (Azure, 503, "ServerBusy", true, "fewer requests"),
+        (Azure, 503, "ServerBusy", true, "throttling requests"),
         (
             Azure,
             404,
@@ -119,12 +119,12 @@ fn errors_without_a_status_are_explained() {
         (
             "Server returned error response: <Error><Code>SlowDown</Code>THESECRET",
             true,
-            "fewer requests",
+            "throttling requests",
         ),
         (
             "client error (Connect)\ntunnel error: proxy authorization required",
             false,
-            "proxy demands a login",
+            "proxy requires authentication",
         ),
         (
             "client error (Connect)\ntunnel error: unsuccessful",
