@@ -124,7 +124,7 @@ impl fmt::Display for Standing {
         let missing = match (spare_voters, self.nodes) {
             (0, 0..=1) => Some("two more nodes"),
             (0, 2) => Some("a third node"),
-            (0, _) => return f.write_str("the other nodes get a vote when they have caught up"),
+            (0, _) => return f.write_str("the other nodes become voters when they have caught up"),
             _ => None,
         };
         let raise = format!("'klamm cluster rebalance --raise {SAFE_REPLICAS}'");
@@ -200,7 +200,7 @@ mod tests {
         for (nodes, voters, words) in [
             (1, 1, "1 node, 1 voter: add two more nodes"),
             (2, 1, "2 nodes, 1 voter: add a third node"),
-            (3, 1, "3 nodes, 1 voter: the other nodes get a vote"),
+            (3, 1, "3 nodes, 1 voter: the other nodes become voters"),
             (3, 3, "3 nodes, 3 voters: any one may fail"),
             (4, 3, "4 nodes, 3 voters: any one may fail"),
             (

@@ -174,11 +174,11 @@ mod tests {
             ),
             (
                 "listener.name.sasl_ssl.num.partitions=1",
-                "unknown key `listener.name.sasl_ssl.num.partitions`",
+                "unknown config `listener.name.sasl_ssl.num.partitions`",
             ),
             (
                 "listener.name.sasl_ssl.plain.ssl.client.auth=none",
-                "unknown key",
+                "unknown config",
             ),
         ] {
             let problems = set(&[argument]).unwrap_err();

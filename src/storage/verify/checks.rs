@@ -49,7 +49,7 @@ impl OffsetIndexCheck {
             if pair[1].offset <= pair[0].offset || pair[1].position <= pair[0].position {
                 let [a, b] = [pair[0], pair[1]];
                 let problem = format!(
-                    "entries go back: position {} follows position {} of offset {}",
+                    "entries are out of order: position {} follows position {} of offset {}",
                     b.position, a.position, a.offset
                 );
                 findings.damage(None, Some(b.offset), problem);
@@ -120,7 +120,7 @@ impl TimeIndexCheck {
         for pair in entries.windows(2) {
             if pair[1].timestamp <= pair[0].timestamp || pair[1].offset < pair[0].offset {
                 let problem = format!(
-                    "entries go back: time {} follows time {}",
+                    "entries are out of order: time {} follows time {}",
                     pair[1].timestamp, pair[0].timestamp
                 );
                 findings.damage(None, Some(pair[1].offset), problem);
@@ -335,7 +335,7 @@ mod tests {
             (&[(14, 99)][..], 14, "no batch begins"),
             (&[(14, 200)], 14, "offset 15 begins"),
             (&[(20, 300)], 20, "end at 300"),
-            (&[(14, 100), (13, 200)], 13, "go back"),
+            (&[(14, 100), (13, 200)], 13, "out of order"),
         ] {
             let found = offset_index(entries, 0);
             assert!(
@@ -377,7 +377,7 @@ mod tests {
         assert_eq!(time_index(&[], false), []);
         for (entries, sealed, word) in [
             (&[(450, 11)][..], false, "has 500"),
-            (&[(500, 11), (450, 14)], false, "go back"),
+            (&[(500, 11), (450, 14)], false, "out of order"),
             (&[(500, 11)], true, "sealed segment is 900"),
             (&[(950, 16)], false, "after the last one of the segment, 15"),
         ] {

@@ -222,7 +222,7 @@ fn known(resource: Resource, name: &str) -> Result<&'static Key, Refused> {
         if let Some(why) = unsupported::why_absent(name) {
             message.push_str(&format!("; {why}"));
         } else if let Some(nearest) = scope.nearest(name) {
-            message.push_str(&format!("; the nearest is {nearest}"));
+            message.push_str(&format!("; the closest match is {nearest}"));
         }
         match resource {
             Resource::ClientMetrics => Refused::request(message),
@@ -271,7 +271,7 @@ fn judge(
     }
     if !fixed.is_empty() {
         return Err(Refused::request(format!(
-            "Cannot update these configs dynamically: [{}]",
+            "Cannot update these configs dynamically: [{}]. Set them in the node's configuration file or with `klamm serve --set NAME=VALUE`, and restart the node.",
             fixed.join(", ")
         )));
     }

@@ -56,14 +56,14 @@ function Form({ query }) {
           <${Field} label="Name" required maxlength="249" hint="Letters, digits, dots, underscores and hyphens." ...${bind("name")} />
           <div class="columns">
             <${Field} label="Partitions" type="number" min="1" max="2147483647" placeholder=${defaults.partitions ?? "default"}
-              hint="The most consumers of one group that can work at the same time." ...${bind("partitions")} />
+              hint="The maximum number of consumers in one group that can work at the same time." ...${bind("partitions")} />
             <${Field} label="Replicas" type="number" min="1" max="32767" placeholder=${defaults.replicas ?? "default"}
               hint="Copies of each partition, on different nodes." ...${bind("replicas")} />
           </div>
         <//>
-        <${Card} title="Settings" actions=${html`<span class="muted extra">Sizes and times take units: 10GiB, 7d.</span>`}>
+        <${Card} title="Configs" actions=${html`<span class="muted extra">Sizes and times take units: 10GiB, 7d.</span>`}>
           ${rows(true)}
-          <details><summary>All other settings</summary>${rows(false)}</details>
+          <details><summary>All other configs</summary>${rows(false)}</details>
         <//>
         <${Failure} error=${error} />
         <div class="actions">

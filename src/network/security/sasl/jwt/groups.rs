@@ -15,7 +15,7 @@ const DEPTH_MAX: usize = 32;
 
 /// `None` if the token lacks the claim. The error is the reason to reject the token.
 pub(super) fn read(claims: &Map<String, Value>, name: &str) -> Result<Option<Arc<Groups>>, String> {
-    let malformed = || format!("its claim {name} is not a text or a list of texts");
+    let malformed = || format!("its claim {name} is not a string or a list of strings");
     let value = match find(claims, name) {
         _ if is_elsewhere(claims, name) => {
             return Err(format!(
@@ -92,12 +92,12 @@ mod tests {
     #[test]
     fn groups_are_never_dropped() {
         for (name, claims, reason) in [
-            ("groups", json!({"groups": ["a", 7]}), "list of texts"),
-            ("groups", json!({"groups": [["a"]]}), "list of texts"),
-            ("groups", json!({"groups": {"a": true}}), "list of texts"),
-            ("groups", json!({"groups": null}), "list of texts"),
+            ("groups", json!({"groups": ["a", 7]}), "list of strings"),
+            ("groups", json!({"groups": [["a"]]}), "list of strings"),
+            ("groups", json!({"groups": {"a": true}}), "list of strings"),
+            ("groups", json!({"groups": null}), "list of strings"),
             ("groups", json!({"groups": "/".repeat(33)}), "32 levels"),
-            ("a.b", json!({"a": ["b"]}), "list of texts"),
+            ("a.b", json!({"a": ["b"]}), "list of strings"),
             ("groups", json!({"groups": vec!["a"; 1001]}), "1001 groups"),
             (
                 "groups",
