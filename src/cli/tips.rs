@@ -123,7 +123,7 @@ pub fn of_registry(error: &RegistryError) -> Option<String> {
         RegistryError::NoRegistry { .. } => {
             "--registry URL specifies the registry of a Kafka cluster; klamm serves one unless schema.registry.enable is false; a port with TLS needs --ca FILE or an https URL"
         }
-        RegistryError::Tls { why, .. } if why.contains("unknown authority") => {
+        RegistryError::Tls { why, .. } if why.contains("unknown CA") => {
             "specify the CA certificate with --ca FILE for the brokers, or with --registry-ca FILE for another registry"
         }
         RegistryError::Tls { why, .. } => of_tls(why)?,
@@ -148,7 +148,7 @@ pub fn of_registry(error: &RegistryError) -> Option<String> {
 
 /// The command that grants the right which a refusal of klamm's registry names.
 fn subject_right(message: &str) -> Option<String> {
-    let (user, rest) = message.split_once(" lacks the right ")?;
+    let (user, rest) = message.split_once(" lacks the permission ")?;
     let (operation, resource) = rest
         .rsplit_once("; `klamm acl allow`")?
         .0
@@ -169,7 +169,7 @@ fn subject_right(message: &str) -> Option<String> {
 pub fn of_tls(reason: &str) -> Option<&'static str> {
     let tips = [
         (
-            "unknown authority",
+            "unknown CA",
             "specify the CA certificate of the cluster with --ca FILE",
         ),
         (

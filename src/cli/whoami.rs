@@ -96,7 +96,7 @@ impl Output {
         };
         let user = escaped(as_typed(&self.principal));
         format!(
-            "user          {user}{login}\ngroups        {groups}\nrights        {rights}\nsession ends  {end}\n"
+            "user          {user}{login}\ngroups        {groups}\npermissions   {rights}\nsession ends  {end}\n"
         )
     }
 }

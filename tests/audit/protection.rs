@@ -83,7 +83,7 @@ fn reading_needs_a_rule_with_the_whole_name() {
     );
     assert!(
         at.ok(&format!("acl why ann read __audit {admin}"))
-            .contains("its whole name")
+            .contains("a literal ACL with its name")
     );
     at.ok(&format!("acl allow ann read __audit {admin}"));
     wait_for(&at, &ann, &["User:ann denial Failure READ topic:__audit"]);

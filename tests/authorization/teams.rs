@@ -208,7 +208,7 @@ fn commands_explain_a_refusal_with_groups() {
     let at = terminal(node.address());
     let ann = as_member(&at, "ann", &["payments", "interns"]);
     let shown = at.ok(&format!("whoami {ann}"));
-    assert!(shown.starts_with("user          sso:ann\ngroups        interns\n              payments\nrights        by ACLs\n"), "{shown}");
+    assert!(shown.starts_with("user          sso:ann\ngroups        interns\n              payments\npermissions   by ACLs\n"), "{shown}");
     assert!(shown.contains("(in 59 minutes)"), "{shown}");
     let boss = at.json(&format!("whoami {}", as_member(&at, "boss", &["admins"])));
     assert_eq!(
@@ -227,7 +227,7 @@ fn commands_explain_a_refusal_with_groups() {
     let advised = problems.split('`').nth(1).expect(&problems);
     assert_eq!(
         at.ok(&format!("{} {ADMIN}", advised.trim_start_matches("klamm "))),
-        "No, sso:ann may not describe topic t: the rule is: deny Group:interns ALL on topic t from any host.\n"
+        "No, sso:ann may not describe topic t: the ACL is: deny Group:interns ALL on topic t from any host.\n"
     );
     let why = |words: &str| at.run(&format!("acl why {words} {ADMIN}"));
     assert!(
@@ -243,7 +243,7 @@ fn commands_explain_a_refusal_with_groups() {
     );
     let without = why("sso:ann read t");
     assert!(
-        without.stdout.starts_with("No") && without.stderr.contains("rules for interns, payments")
+        without.stdout.starts_with("No") && without.stderr.contains("ACLs for interns, payments")
     );
 
     at.run(&format!("consume t {}", as_member(&at, "bob", &["ops"])));
@@ -273,7 +273,7 @@ fn user_named_like_a_group_stays_a_user() {
     at.fails(
         1,
         &format!("acl remove Group:ops write t {ADMIN}"),
-        &["no such rule of Group:ops"],
+        &["Group:ops has no such ACL"],
     );
     at.ok(&format!("acl remove User:Group:ops write t {ADMIN}"));
 }

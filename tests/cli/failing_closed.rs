@@ -22,7 +22,7 @@ use crate::support::process::{BrokerProcess, own_port};
 
 const SECURE: &str = "--data data --listen 127.0.0.1:0";
 const PROFILE: &str = "--profile ./.config/klamm/secure.toml";
-const MORE_OPEN: &str = "more open than at its last start";
+const MORE_OPEN: &str = "less secure than at its last start";
 
 /// A node of `--secure` with a record, stopped.
 fn secured_directory() -> Terminal {
@@ -424,5 +424,5 @@ fn http_address_does_not_open_a_node_by_accident() {
 #[test]
 fn http_address_that_opens_a_local_node_is_logged() {
     let node = BrokerProcess::start(&["schema.registry.listener=0.0.0.0:0"]);
-    node.wait_until_it_says("schema.registry.listener opens this node to the network");
+    node.wait_until_it_says("schema.registry.listener exposes this node to the network");
 }

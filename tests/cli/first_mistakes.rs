@@ -106,8 +106,8 @@ fn the_configuration_has_typos() {
         2,
         "serve --config klamm.toml --check",
         &[
-            "unknown key `log.retention.hour`\n  --> klamm.toml:1:1",
-            "the nearest key is `log.retention.hours`",
+            "unknown config `log.retention.hour`\n  --> klamm.toml:1:1",
+            "the closest match is `log.retention.hours`",
             "--> klamm.toml:2:18",
             "use node.id",
             "klamm runs one thread per core",
@@ -124,8 +124,8 @@ fn the_configuration_has_typos() {
         2,
         "serve --set num.partition=3",
         &[
-            "unknown key `num.partition`",
-            "the nearest key is `num.partitions`",
+            "unknown config `num.partition`",
+            "the closest match is `num.partitions`",
         ],
     );
     at.fails(2, "serve --set num.partitions", &["use --set key=value"]);

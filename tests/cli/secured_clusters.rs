@@ -8,7 +8,7 @@ use crate::cli::terminal::Terminal;
 use crate::support::process::own_port;
 use crate::support::waiting::within_limit;
 
-const MORE_OPEN: &str = "more open than the other nodes";
+const MORE_OPEN: &str = "less secure than the other nodes";
 const AUTHORIZER: &str =
     "--set authorizer.class.name=StandardAuthorizer --set super.users=User:admin";
 
@@ -74,7 +74,7 @@ fn node_with_less_security_neither_joins_nor_returns() {
     );
     Served::start(&at, &format!("{two} {secured}")).stop();
 
-    Served::refused(&at, &format!("{two} --config klamm.toml"), &["more open"]);
+    Served::refused(&at, &format!("{two} --config klamm.toml"), &["less secure"]);
     let explicit = format!("{two} --config klamm.toml --set authorizer.class.name=");
     Served::refused(&at, &explicit, &[MORE_OPEN, "security.downgrade.enable"]);
     let _second = Served::start(
@@ -84,7 +84,7 @@ fn node_with_less_security_neither_joins_nor_returns() {
     wait_for(
         &at,
         &format!("cluster status {login}"),
-        Some("Node 2 is more open than node 1"),
+        Some("Node 2 is less secure than node 1"),
     );
 }
 
@@ -201,7 +201,7 @@ fn secret_changes_node_by_node_while_clients_write() {
     at.fails(
         1,
         &format!("topic list {login} --ca old.pem"),
-        &["unknown authority"],
+        &["unknown CA"],
     );
     let stranger = format!(
         "--secure --data old --listen 127.0.0.1:0 --join {}",

@@ -136,7 +136,11 @@ fn last_administrator_is_not_locked_out_without_asking() {
         "acl remove alice describe-configs --cluster {AS_ALICE}"
     ));
     at.ok(&format!("user delete alice --yes {AS_ALICE}"));
-    at.fails(1, &format!("user list {AS_ALICE}"), &["cannot log in"]);
+    at.fails(
+        1,
+        &format!("user list {AS_ALICE}"),
+        &["cannot authenticate"],
+    );
 }
 
 #[test]
@@ -190,7 +194,7 @@ fn passwords_are_created_changed_and_revoked() {
     let at = terminal(&broker);
     let list = format!("topic list {AS_ALICE}");
     let rejected = [
-        "cannot log in",
+        "cannot authenticate",
         "as alice",
         "check the name and the password",
     ];
@@ -288,7 +292,7 @@ fn one_option_starts_a_secured_broker_and_later_starts_need_none() {
     at.fails(
         1,
         &format!("topic list {server} --tls"),
-        &["unknown authority", "--ca FILE"],
+        &["unknown CA", "--ca FILE"],
     );
     at.fails(
         1,

@@ -164,7 +164,10 @@ fn a_dry_run_changes_nothing() {
     refused.failed(
         1,
         "topic alter",
-        &["the nearest is retention.ms", "did you mean retention.ms?"],
+        &[
+            "the closest match is retention.ms",
+            "did you mean retention.ms?",
+        ],
     );
 }
 
@@ -295,12 +298,12 @@ fn rejections_name_their_reason() {
     at.pipe("x\n", "produce __consumer_offsets -p 0").failed(
         1,
         "produce __consumer_offsets",
-        &["the cluster's own"],
+        &["because it is internal"],
     );
     at.fails(
         1,
         "topic delete-records __consumer_offsets:0 --all",
-        &["the cluster's own"],
+        &["because it is internal"],
     );
 }
 

@@ -156,8 +156,8 @@ fn rebalance_after_growth_survives_kills_and_leaves_no_throttle() {
         "{listed}"
     );
     cluster.refuses("cluster rebalance --raise 2 --no-wait", "added no replicas");
-    let mut watching = cluster.begin("cluster rebalance", "under way");
-    let mut raising = cluster.begin("cluster rebalance --raise 3", "under way");
+    let mut watching = cluster.begin("cluster rebalance", "in progress");
+    let mut raising = cluster.begin("cluster rebalance --raise 3", "in progress");
     assert_eq!(
         cluster.json("cluster rebalance --cancel")["cancelled_moves"],
         6

@@ -77,7 +77,7 @@ fn disk_and_node_are_replaced() {
     cluster.nodes[1].kill();
     fs::remove_dir_all(cluster.nodes[1].data()).unwrap();
     cluster.nodes[1].start_again();
-    follow(&cluster, 1, "A disk is new");
+    follow(&cluster, 1, "A disk was replaced");
     cluster.assert_replicas_are_equal(TOPIC);
     cluster.add();
     cluster.nodes[2].kill();
@@ -112,7 +112,7 @@ fn records_that_an_unclean_election_has_given_up_can_be_read() {
     assert!(String::from_utf8_lossy(&status.stdout).contains("orders-0 from offset 0"));
     cluster.nodes[0].start_again();
     cluster.wait_for_status("orders-0 offsets 0 to 99");
-    assert!(follow(&cluster, 0, "Records were set aside").contains("payload: 19"));
+    assert!(follow(&cluster, 0, "Records were quarantined").contains("payload: 19"));
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn cluster_continues_from_one_node_and_a_backup_becomes_another_cluster() {
             .1
             .contains("recovered without this data directory")
     );
-    follow(&cluster, 2, "A backup is restored");
+    follow(&cluster, 2, "Start a copy as a new cluster");
     let staging = Cluster::of(Launch::default().data(cluster.nodes[2].data()).start());
     staging.wait_for_records(TOPIC, 100);
     let id = |cluster: &Cluster| cluster.metadata(None).unwrap().cluster_id;

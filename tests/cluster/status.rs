@@ -158,7 +158,7 @@ fn advice_during_a_rolling_change_is_to_finish_the_restarts() {
         cluster.nodes[node].start_with(&["log.retention.hours=1"]);
         if node == 0 {
             let status =
-                cluster.wait_for_status("if you are changing a setting, finish the restarts");
+                cluster.wait_for_status("if you are changing a config, finish the restarts");
             assert!(!status.to_string().contains("config alter"), "{status}");
         }
     }

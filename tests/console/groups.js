@@ -94,7 +94,7 @@ scenario(
     await user.confirm("Skip job");
     await user.seesColumn("Blocking, failed and locked jobs", "Offset", ["2"]);
     await user.click("Lag", "link");
-    await user.seesFigure("Given up", "2 2 skipped");
+    await user.seesFigure("Archived", "2 2 skipped");
   }),
 );
 

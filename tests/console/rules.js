@@ -18,7 +18,7 @@ scenario("a rule that denies nothing needs a confirmation, and a removal keeps s
     await user.field("Name").fill("*-pii");
     await user.field("Read").check();
     await user.confirm("Add ACL");
-    await user.sees("rules know only whole names");
+    await user.sees("ACLs support only whole names");
     await user.field("Continue anyway").check();
     const command = () => page.getByRole("dialog").locator(".command code").textContent();
     assert.match(await command(), / --yes/);

@@ -90,7 +90,7 @@ def first_record_fails(scene):
     scene.klamm("topic create @")
     scene.send(count=5)
     reader(scene, fail, pause=1)
-    scene.expect("stuck", "@", "at offset 0 ", "again and again", after=40)
+    scene.expect("stuck", "@", "at offset 0 ", "repeatedly seeks back", after=40)
 
 
 @situation

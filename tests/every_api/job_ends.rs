@@ -61,7 +61,7 @@ fn jobs_that_are_given_up_are_counted_and_reported_also_after_a_kill() {
     assert_prints(
         &broker,
         "group describe workers",
-        "given up 1 deleted, 1 delivery_limit",
+        "archived 1 deleted, 1 delivery_limit",
     );
 }
 
@@ -80,7 +80,7 @@ fn jobs_that_a_new_group_skips_are_a_finding_until_it_is_reset() {
     broker.kill();
     broker.start_again();
     wait_for_output(&broker, "doctor --all", "skipped 5 earlier records");
-    assert!(!klamm(&broker, "group describe workers").contains("given up"));
+    assert!(!klamm(&broker, "group describe workers").contains("archived"));
     let reset = "group reset-offsets workers --topic jobs --to-earliest --execute";
     wait_for_output(&broker, "doctor --all", reset);
     klamm(&broker, reset);

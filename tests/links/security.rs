@@ -261,7 +261,7 @@ fn rules_for_roles_are_refused_and_those_for_subjects_are_derived() {
     here.fails(
         1,
         &copy,
-        &["begins with User: or Group:", "no rule was added"],
+        &["begins with User: or Group:", "no ACL was added"],
     );
     here.fails(0, &format!("{copy} --dry-run"), &["has no effect"]);
 }

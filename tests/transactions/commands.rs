@@ -218,7 +218,7 @@ fn find_hanging_and_abort_end_a_hanging_transaction() {
     at.fails(
         2,
         "transaction abort t --start-offset 0",
-        &["name exactly one partition"],
+        &["specify exactly one partition"],
     );
     at.ok("transaction abort t:0 --start-offset 0 --dry-run");
     assert_eq!(

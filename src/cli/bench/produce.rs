@@ -43,7 +43,7 @@ pub struct Produce {
     /// Requests in flight on each connection [default: 5; with --rate, 64]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub depth: Option<u16>,
-    /// Acknowledgments to wait for: -1 (all in-sync replicas), 1 (the leader) or 0 (none)
+    /// Acknowledgements to wait for: -1 (all in-sync replicas), 1 (the leader) or 0 (none)
     #[arg(long, default_value_t = -1, allow_hyphen_values = true, value_parser = clap::value_parser!(i16).range(-1..=1))]
     pub acks: i16,
     /// Requests per second over all connections, even if the broker cannot keep up [default: as

@@ -22,7 +22,7 @@ pub struct TopicOptions {
     /// Replication factor of the created topic
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i16).range(1..))]
     pub replication_factor: i16,
-    /// Whether acknowledgments wait for fsync
+    /// Whether acknowledgements wait for fsync
     #[arg(long, value_enum, default_value_t = Flush::Background)]
     pub flush: Flush,
     /// Additional configuration of the created topic

@@ -224,7 +224,7 @@ fn result_without_a_restriction_does_not_start() {
         let key = line.split('=').next().unwrap();
         let refusal = refusal(&imported);
         assert!(
-            refusal.contains(&format!("could not take over {key},")),
+            refusal.contains(&format!("could not import {key},")),
             "{line}: {refusal}"
         );
     }

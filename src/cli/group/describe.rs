@@ -232,7 +232,7 @@ impl Describe {
             let counts = unaccepted
                 .iter()
                 .map(|(reason, count)| format!("{count} {reason}"));
-            summary += &format!("  given up     {}\n", Vec::from_iter(counts).join(", "));
+            summary += &format!("  archived     {}\n", Vec::from_iter(counts).join(", "));
         }
         let table = match (offsets, members) {
             (Some(offsets), _) => offsets_table(offsets),

@@ -97,7 +97,7 @@ pub struct ProduceArgs {
     /// Compression of the batches
     #[arg(long, short = 'z', value_enum, value_name = "CODEC", default_value_t = CodecName::None)]
     compression: CodecName,
-    /// Acknowledgment to wait for
+    /// Acknowledgement to wait for
     #[arg(long, value_enum, default_value_t = AcksName::All)]
     acks: AcksName,
     /// Maximum number of records per second

@@ -201,6 +201,9 @@ pub fn run(mut args: ServeArgs) -> ExitCode {
         for warning in warnings {
             note(format!("warning: {}", escaped(&warning)));
         }
+        for (key, value, why) in configuration.settings.without_effect() {
+            note(format!("warning: {key}={value} has no effect: {why}"));
+        }
         say(&render::effective_toml(&configuration.settings));
         let more_open = last_start::check(&RealDisk, configuration.settings.clone()).err();
         let more_open = more_open.map(|error| format!("error: {error}"));

@@ -18,7 +18,7 @@ fn user_gets_the_subjects_that_the_tips_name() {
     let admin = |line: &str| at.ok(&format!("{line} {ADMIN}"));
     admin("topic create orders");
     admin("acl allow alice read,write orders");
-    at.fails(1, "schema list", &["needs a login", "--user"]);
+    at.fails(1, "schema list", &["needs authentication", "--user"]);
 
     let register = format!("schema register orders-value 1.avsc {ALICE}");
     let grant = "acl allow alice write --subject orders-value";
@@ -74,7 +74,7 @@ fn profile_gives_tls_and_the_login() {
     at.fails(
         1,
         &format!("{named} --registry-ca data/security/ca.pem"),
-        &["needs a login"],
+        &["needs authentication"],
     );
     at.ok(&format!("{named} {profile} --registry-same-login"));
     at.fails(1, &format!("schema list -b {address}"), &["TLS"]);

@@ -148,7 +148,7 @@ fn imports_are_registered_or_explained() {
     let register = "schema register a a.proto";
     at.fails(1, register, &["a.proto imports b.proto", "--proto-path"]);
     proto("b.proto", "a.proto", "B {}");
-    at.fails(1, register, &["circle"]);
+    at.fails(1, register, &["cycle"]);
     proto("b.proto", "google/protobuf/empty.proto", "B {}");
     at.fails(0, "schema check a a.proto", &["b.proto would become"]);
     assert_eq!(at.ok("schema list --names"), "");

@@ -210,7 +210,7 @@ fn redrive_names_each_missing_right() {
     secured::allow(&node, "alice", Describe, Topic, "jobs");
     for operation in [Read, Write] {
         let why = alice.post(REDRIVE, json!({}))["reasons"][0]["why"].to_string();
-        let right = format!("the right {} on topic jobs", operation.name());
+        let right = format!("needs {} on topic jobs", operation.name());
         assert!(why.contains(&right), "{why}");
         // A producer id needs Write on some topic.
         secured::allow(&node, "alice", Write, Topic, "other");

@@ -18,7 +18,7 @@ keys! {
         "authorizer.class.name" = "" => authorizer_class_name: String { one_of(STANDARD) }
 
         /// Principals that may do everything, regardless of the ACLs. Separated by semicolons, or a TOML array.
-        /// `Group:NAME` stands for the members of a [group](acls.md#rights-for-teams).
+        /// `Group:NAME` stands for the members of a [group](acls.md#acls-for-user-groups).
         "super.users" = "" => super_users: String { form("User:NAME;User:NAME", check_principals) }
 
         /// Whether every user may access a resource that has no ACL.

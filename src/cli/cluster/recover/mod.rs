@@ -42,7 +42,7 @@ After the loss of most voters: stop all remaining nodes, compare them with --dry
 
 For a backup in a bucket, see 'klamm backup restore'.
 
-For a backup of directories: restore the data directories of one node or of several, and give each with --data. The new cluster has another id and secret, and does not know the addresses of the original one.
+For a copy of the data directories: restore the data directories of one node or of several, and give each with --data. The new cluster has another id and secret, and does not know the addresses of the original one.
 
 Examples:
   klamm cluster recover --from-this-node --data /var/lib/klamm --dry-run
@@ -176,7 +176,7 @@ async fn check_others(recovery: &Recovery) -> Result {
     }
     Err(CliError::failed_with_tip(
         format!("the cluster still runs: {}", running.join("; ")),
-        "nothing was changed. If most voters still have their data, start them: the cluster needs no recovery. Otherwise stop all nodes and repeat the command. For a backup, use --new-cluster",
+        "nothing was changed. If most voters still have their data, start them: the cluster needs no recovery. Otherwise stop all nodes and repeat the command. For a copy of the data directories, use --new-cluster",
     ))
 }
 

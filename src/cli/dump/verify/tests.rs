@@ -222,7 +222,7 @@ fn epochs_and_offsets_must_match() {
     one(
         found(root.path(), false),
         Severity::Damage,
-        &["offsets go back; expected 7", "(offset 3)"],
+        &["offsets are out of order; expected 7", "(offset 3)"],
     );
 }
 

@@ -103,7 +103,7 @@ function Lag({ group, reload }) {
     ["Oldest unread message", ageText(oldest_unread)],
     ["Members", count(group.member_count)],
     group.unaccepted
-      ? ["Given up", count(sum(givenUp.map(([, jobs]) => jobs))), false, reasons]
+      ? ["Archived", count(sum(givenUp.map(([, jobs]) => jobs))), false, reasons]
       : ["Topics", count(Object.keys(group.topics).length)],
   ];
   return html`<${Content} command=${klamm("group describe", [onlyGroup(name)])}>

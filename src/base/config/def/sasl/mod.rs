@@ -83,7 +83,7 @@ keys! {
         /// provider's user `admin` is the cluster's user `admin`.
         "sasl.oauthbearer.user.prefix" = null => sasl_oauthbearer_user_prefix: Option<String> { example("sso:") }
 
-        /// The claim with the [groups of the user](acls.md#rights-for-teams): a name, or a path such as
+        /// The claim with the [groups of the user](acls.md#acls-for-user-groups): a name, or a path such as
         /// `realm_access.roles`. Without it, no client has groups.
         "sasl.oauthbearer.groups.claim.name" = null => sasl_oauthbearer_groups_claim_name: Option<String> { example("groups") }
 
