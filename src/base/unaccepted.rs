@@ -1,4 +1,4 @@
-//! Why a record of a share group has ended without being accepted (decision 0072). Pure.
+//! Why a record of a share group has ended without being accepted (decision 0011). Pure.
 
 use crate::words::plural;
 

@@ -1,4 +1,4 @@
-//! What klamm adds to the messages of share groups (decision 0072). Commands list and skip jobs at the leader
+//! What klamm adds to the messages of share groups (decisions 0011, 0068 and 0072). Commands list and skip jobs at the leader
 //! of their partition. Nodes tell each other where workers are needed.
 
 use kafka_protocol::protocol::StrBytes;

@@ -1,4 +1,4 @@
-//! The record of the audit log for a reset of offsets (decision 0046). Pure.
+//! The record of the audit log for a reset of offsets (decision 0037). Pure.
 
 use super::event::{Event, Kind};
 use crate::audit::{Class, Client, Outcome, Record, Resource};

@@ -1,4 +1,4 @@
-//! Finds the problems of clients, and the lag of groups (decisions 0066 and 0072).
+//! Finds the problems of clients, and the lag of groups (decision 0066).
 //!
 //! ```text
 //! a request fails ─▶ causes ─▶ incidents ───────────────────────────────────┐

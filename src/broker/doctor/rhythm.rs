@@ -1,4 +1,4 @@
-//! Learns which pauses are normal for a group or a producer (decision 0072). Pure.
+//! Learns which pauses are normal for a group or a producer (decision 0066). Pure.
 
 use std::cmp::Reverse;
 use std::time::Duration;

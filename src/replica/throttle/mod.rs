@@ -1,4 +1,4 @@
-//! Limits the rate at which replicas that are not in sync are copied (decision 0034). Pure.
+//! Limits the rate at which replicas that are not in sync are copied (decision 0033). Pure.
 //!
 //! A node has one [`Throttles`] for what it sends as a leader, and one for what it receives as a
 //! follower. Each end of a stream queues its throttled partitions in [`Lines`]. The first partition of a

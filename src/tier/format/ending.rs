@@ -1,4 +1,4 @@
-//! What one node knew of a topic at its deletion (decision 0071).
+//! What one node knew of a topic that a cluster restore has left out, or that release 0.6 has deleted.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What an operator can do with single records: list the unfinished ones, and skip one (decision 0072). Pure.
+//! What an operator can do with single records: list the unfinished ones, and skip one (decision 0068). Pure.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
