@@ -1,5 +1,5 @@
 //! Compatibility with the released commits. Their data directories open without loss: this file
-//! covers 09f4566, whose binary wrote the fixtures through `make`, and [`format_2`] to [`format_6`]
+//! covers 09f4566, whose binary wrote the fixtures through `make`, and [`format_2`] to [`format_7`]
 //! cover the later ones. [`interface`] covers what programs rely on.
 
 mod format_2;
@@ -7,6 +7,7 @@ mod format_3;
 mod format_4;
 mod format_5;
 mod format_6;
+mod format_7;
 mod interface;
 mod old_nodes;
 
