@@ -47,6 +47,8 @@ class Broker:
         # The control groups of its process.
         self.groups = []
         self.own_settings = {}
+        # Variables in addition to those of this process.
+        self.environment = {}
 
     @property
     def address(self):
@@ -76,6 +78,7 @@ class Broker:
                 stdout=log,
                 stderr=log,
                 start_new_session=True,
+                env=os.environ | self.environment,
             )
         self.pid = process.pid
 

@@ -5,7 +5,7 @@ import socket
 import struct
 from pathlib import Path
 
-from .brokers import SERVE, Floor, Kafka, Klamm, wait_for
+from .brokers import SERVE, Broker, Floor, Kafka, Klamm, wait_for
 
 NODES = 3
 
@@ -27,6 +27,13 @@ class Cluster:
     @property
     def addresses(self):
         return ",".join(node.address for node in self.nodes)
+
+    def node_with_id(self, node_id: int) -> Broker:
+        """klamm assigns the ids in the order in which the nodes join."""
+        line = f"node.id={node_id}"
+        return next(
+            it for it in self.nodes if line in (it.data / "meta.properties").read_text().split()
+        )
 
     def format(self):
         for node in self.nodes:
