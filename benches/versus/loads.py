@@ -54,6 +54,9 @@ def topic(run: Run, server: Server, partitions: str, replicas: str, *options: st
     )
     yield name
     run.klamm("topic", "delete", name, "--yes", *where)
+    # The trash would fill the disk. This fails for Kafka, and for releases of klamm without a trash.
+    erase = [str(run.binary), "topic", "delete", name, "--deleted", "--permanent", *where]
+    subprocess.run(erase, stdin=subprocess.DEVNULL, capture_output=True, check=False)
 
 
 @cache

@@ -26,7 +26,7 @@ HERE = Path(__file__).resolve().parent
 SERVERS = ("kafka", "klamm", "floor", "durable-floor", "redis", "rabbitmq")
 # Without and with --real-server.
 RESULTS = ("docs/performance/results.json", "docs/performance/real-server.json")
-# The promise of Kafka. `benches/durable` measures the default.
+# The durability of Kafka's default.
 FROM_MEMORY = {"log.flush.policy": "background"}
 Settings = dict[str, Any] | None
 Keep = Callable[[Row, Rounds], None]
@@ -93,7 +93,8 @@ def measure_loads(run: Run, chosen: Sequence[Row], all: Mapping[str, Server], ke
     needed = {column.server for row in chosen for column in row.columns}
     with running({name: all[name] for name in all if name in needed}) as servers:
         if "kafka" in servers:
-            warming = ROWS["small" if chosen[0] in (*rows.SINGLE, rows.STEADY) else "cluster-small"]
+            is_alone = chosen[0] in (*rows.SINGLE, rows.STEADY)
+            warming = ROWS["small"] if is_alone else rows.WARM_UP_OF_CLUSTERS
             loads.warm_up(run, warming, servers["kafka"])
         for row in chosen:
             keep(row, loads.measure(run, row, servers))
@@ -132,7 +133,8 @@ def measure_all(
     }
     for table, servers in (
         (rows.SINGLE, alone() | wanted(others)),
-        (rows.CLUSTER, wanted(both | three)),
+        (rows.CLUSTER_DEFAULTS, wanted(both)),
+        (rows.CLUSTER, wanted(three)),
         (rows.FAR, wanted(distant)),
     ):
         measure_loads(run, [row for row in chosen if row in table], servers, keep)

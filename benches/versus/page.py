@@ -7,9 +7,10 @@ from string import Template
 from typing import Any
 
 from .results import Rounds, Spread, kafka_trouble, number, ratio, values
-from .rows import FAR, ROWS, Figure, Row, Section
+from .rows import ROWS, Figure, Row, Section
 
 Results = dict[str, Rounds]
+RATIO = "klamm ÷ Kafka"
 NAMES = {
     "kafka": "Kafka",
     "klamm": "klamm",
@@ -19,42 +20,36 @@ NAMES = {
     "one-replica": "klamm, one replica",
     "on-ack": "klamm, `flush=on-ack`",
 }
-# The table in the README: a row, its figure, and what to call it. Only in the last one do the promises differ.
+# The table in the README: a row, its figure, and its title there.
 README = (
-    ("perf-test-1024-12-memory", "records_per_second", "From memory: Kafka's producer, 1 KiB"),
-    ("small", "requests_per_second", "From memory: one record per request"),
-    ("synced-clients", "records_per_second", "From disk: 8 clients wait for each record"),
-    ("far-bulk", "mib_per_second", "From memory: three nodes 20 ms apart, 50 MiB/s offered"),
-    ("consumer-perf-test", "records_per_second", "Kafka's consumer, 1 KiB"),
+    ("cluster-perf-test-100-1", "records_per_second", "Three nodes: producer, 100 B, 1 partition"),
+    ("cluster-perf-test-1024-1", "records_per_second", "Three nodes: producer, 1 KiB, 1 partition"),
     (
-        "perf-test-1024-1",
+        "cluster-perf-test-1024-12",
         "records_per_second",
-        "Defaults of one node: Kafka's producer, 1 KiB, one partition",
+        "Three nodes: producer, 1 KiB, 12 partitions",
+    ),
+    ("perf-test-1024-1", "records_per_second", "One node: producer, 1 KiB, 1 partition"),
+    ("perf-test-1024-12", "records_per_second", "One node: producer, 1 KiB, 12 partitions"),
+    ("consumer-perf-test", "records_per_second", "One node: consumer, 1 KiB, 12 partitions"),
+    ("killed", "java_median_ms", "A producer's pause when its leader is killed, 1 partition"),
+    ("start", "rss_mib", "Memory of an empty node"),
+    ("start", "first_answer_ms", "Start of an empty node"),
+    (
+        "small",
+        "requests_per_second",
+        "Neither with fsync: one 100 B record per request, 64 partitions",
+    ),
+    (
+        "synced-clients",
+        "records_per_second",
+        "Both with fsync: 8 clients wait for each record, 64 partitions",
     ),
 )
-# The list in the README. A field names a figure of `REASON_FIGURES`, and a server.
-REASONS = (
-    "**Small.** An idle node needs {memory[klamm]} MiB, and answers {start[klamm]} ms after its start. Kafka needs {memory[kafka]} MiB and {start[kafka]} ms.",
-    "**Short failovers.** A producer pauses for {killed[klamm]} ms when its leader is killed, and for {silent[klamm]} ms when that machine goes silent."
-    " With Kafka, for {killed[kafka]} and {silent[kafka]} ms. To notice silence that soon, clients need [short timeouts](docs/performance.md#failures-of-a-node).",
-    "**Safe by default.** A record is on the disks of its in-sync replicas before it is acknowledged. Kafka does not wait for any disk.",
-    "**[Restore points](docs/backup.md)** bring back a deleted topic or a whole cluster, with transactions and group offsets.",
-    "**[`klamm doctor`](docs/doctor.md)** says why a client fails or a group is stuck, and what helps.",
-    "**[Work queues](docs/work-queues.md)** with retries, delays, dead letters and order by key.",
-)
-REASON_FIGURES = {
-    "memory": ("start", "rss_mib"),
-    "start": ("start", "first_answer_ms"),
-    "killed": ("killed", "java_median_ms"),
-    "silent": ("silent", "java_slowest_ms"),
-}
 
 
 def trouble(row: Row, results: Results) -> str | None:
-    """Why a row has no ratio. Small requests show whether the machine is too small for three Kafkas."""
-    if row.section == Section.CLUSTER and row not in FAR:
-        if why := kafka_trouble(results.get("cluster-small", {}), "requests_per_second"):
-            return why
+    """Why a row has no ratio."""
     first = row.figures[0]
     return kafka_trouble(results[row.id], first.key) if first.more_is_better else None
 
@@ -77,75 +72,53 @@ def versus_kafka(row: Row, results: Results, figure: Figure) -> str:
     return f"**{number(spread.median)}**" if is_ahead else number(spread.median)
 
 
-def markdown(head: Sequence[str], lines: Sequence[Sequence[str]]) -> str:
-    """The first two columns are text."""
-    rule = ["---", "---", *["--:"] * (len(head) - 2)]
+def markdown(head: Sequence[str], lines: Sequence[Sequence[str]], text_columns: int = 2) -> str:
+    """The columns after the first `text_columns` have numbers."""
+    rule = ["---"] * text_columns + ["--:"] * (len(head) - text_columns)
     return "\n".join(f"| {' | '.join(cells)} |" for cells in (head, rule, *lines))
 
 
+def spread_of(row: Row, results: Results, name: str, figure: Figure) -> Spread | None:
+    return Spread.of(values(results[row.id], name, figure.key))
+
+
 def table(rows: Sequence[Row], results: Results) -> str:
-    others = [name for name in list(NAMES)[2:] if any(name in results[row.id] for row in rows)]
-    lines, notes = [], []
+    """Has a column for each server that one of the rows has measured."""
+    names = [name for name in NAMES if any(name in results[row.id] for row in rows)]
+    has_ratio = names[:2] == ["kafka", "klamm"]
+    head, lines, notes = [NAMES[name] for name in names], [], []
+    if has_ratio:
+        head.insert(2, RATIO)
     for row in rows:
-        rounds = results[row.id]
         for figure in row.figures:
-            kafka, klamm, *rest = (
-                with_range(Spread.of(values(rounds, name, figure.key)))
-                for name in ("kafka", "klamm", *others)
-            )
-            title = row.title if figure == row.figures[0] else ""
-            lines.append(
-                [title, figure.unit, kafka, klamm, versus_kafka(row, results, figure), *rest]
-            )
+            cells = [with_range(spread_of(row, results, name, figure)) for name in names]
+            if has_ratio:
+                cells.insert(2, versus_kafka(row, results, figure))
+            lines.append([row.title if figure == row.figures[0] else "", figure.unit, *cells])
         if why := trouble(row, results):
             notes.append(f"† No ratio, because {why}.")
-    head = ["Load", "Unit", "Kafka", "klamm", "klamm ÷ Kafka", *(NAMES[name] for name in others)]
-    return "\n\n".join([markdown(head, lines), *dict.fromkeys(notes)])
-
-
-def rounded(value: float) -> float:
-    """Two digits."""
-    return float(f"{value:.2g}")
-
-
-def medians(rounds: Rounds, key: str) -> dict[str, float]:
-    """Of Kafka and of klamm, rounded."""
-    found = {}
-    for name in ("kafka", "klamm"):
-        spread = Spread.of(values(rounds, name, key))
-        assert spread, f"{key} was not measured"
-        found[name] = rounded(spread.median)
-    return found
-
-
-def brief(value: float) -> str:
-    return f"{value:,.0f}" if value >= 10 else f"{value:#.2g}"
-
-
-def readme_reasons(results: Results) -> str:
-    figures = {
-        name: {server: brief(value) for server, value in medians(results[id], key).items()}
-        for name, (id, key) in REASON_FIGURES.items()
-    }
-    return "\n".join(f"{place}. {it.format_map(figures)}" for place, it in enumerate(REASONS, 1))
+    return "\n\n".join([markdown(["Load", "Unit", *head], lines), *dict.fromkeys(notes)])
 
 
 def readme_table(results: Results) -> str:
-    """Each ratio is the quotient of the figures beside it, and a higher one is better."""
+    """The medians and ratios are those of `table`."""
     lines = []
     for id, key, title in README:
-        figure = next(it for it in ROWS[id].figures if it.key == key)
-        assert figure.more_is_better, key
-        kafka, klamm = medians(results[id], key).values()
-        quotient = "–" if trouble(ROWS[id], results) else brief(rounded(klamm / kafka))
-        lines.append([title, figure.unit, brief(kafka), brief(klamm), quotient])
-    return markdown(["Load", "Unit", "Kafka", "klamm", "klamm ÷ Kafka"], lines)
+        row = ROWS[id]
+        figure = next(it for it in row.figures if it.key == key)
+        kafka, klamm = (spread_of(row, results, name, figure) for name in ("kafka", "klamm"))
+        assert kafka and klamm, f"{id} was not measured on both"
+        medians = (number(kafka.median), number(klamm.median))
+        lines.append([title, figure.unit, *medians, versus_kafka(row, results, figure)])
+    return markdown(["Load", "Unit", "Kafka", "klamm", RATIO], lines)
 
 
-def replace_paragraph(readme: str, start: str, new: str) -> str:
-    old = re.search(rf"^{re.escape(start)}.*?(?=\n\n)", readme, re.M | re.S)
-    assert old, f"README.md has no paragraph that begins with `{start}`"
-    return readme.replace(old[0], new)
+def write_readme_table(root: Path, new: str) -> None:
+    """Replaces the table in README.md that has the same head."""
+    readme, head = (root / "README.md").read_text(encoding="utf-8"), new.splitlines()[0]
+    old = re.search(rf"^{re.escape(head)}.*?(?=\n\n)", readme, re.M | re.S)
+    assert old, f"README.md has no table that begins with `{head}`"
+    (root / "README.md").write_text(readme.replace(old[0], new), encoding="utf-8")
 
 
 def write(about: dict[str, Any], results: Results, root: Path) -> None:
@@ -156,7 +129,4 @@ def write(about: dict[str, Any], results: Results, root: Path) -> None:
     }
     template = Template((Path(__file__).parent / "page.template").read_text(encoding="utf-8"))
     (root / "docs/performance.md").write_text(template.substitute(about | tables), encoding="utf-8")
-    readme = (root / "README.md").read_text(encoding="utf-8")
-    readme = replace_paragraph(readme, "1. **", readme_reasons(results))
-    readme = replace_paragraph(readme, "| Load", readme_table(results))
-    (root / "README.md").write_text(readme, encoding="utf-8")
+    write_readme_table(root, readme_table(results))

@@ -8,13 +8,13 @@ from matplotlib.ticker import NullFormatter
 
 from .page import Results, trouble
 from .results import number, ratio
-from .rows import CLUSTER, SINGLE
+from .rows import CLUSTER_DEFAULTS, SINGLE
 
 AHEAD, BEHIND = "#0b6e99", "#c4561d"
 
 
 def draw(results: Results, path: Path) -> None:
-    rows = [row for row in (*SINGLE, *CLUSTER) if not trouble(row, results)]
+    rows = [row for row in (*CLUSTER_DEFAULTS, *SINGLE) if not trouble(row, results)]
     picture = Figure(figsize=(11, 1 + 0.32 * len(rows)), layout="constrained")
     axes = picture.subplots()
     for place, row in enumerate(rows):

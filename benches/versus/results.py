@@ -9,9 +9,7 @@ Figures = dict[str, float]
 # The rounds of each column of a row.
 Rounds = dict[str, list[Figures]]
 
-# Kafka is in trouble if it needs this much for a request of 100 B; it usually needs a twentieth.
-TROUBLE_CPU_US = 1000
-# Or if its fastest round is this many times as fast as its slowest one.
+# Kafka is in trouble if its fastest round is this many times as fast as its slowest one.
 TROUBLE_SPREAD = 3
 
 
@@ -38,9 +36,6 @@ def ratio(rounds: Rounds, column: str, other: str, key: str) -> Spread | None:
 
 def kafka_trouble(rounds: Rounds, key: str) -> str | None:
     """Why a comparison with Kafka would mislead. `key` is the throughput of the row."""
-    cpu = Spread.of(values(rounds, "kafka", "cpu_us_per_request"))
-    if key == "requests_per_second" and cpu and cpu.median > TROUBLE_CPU_US:
-        return f"Kafka used {cpu.median:,.0f} µs of processor time for each small request"
     rate = Spread.of(values(rounds, "kafka", key))
     if rate and rate.most > TROUBLE_SPREAD * rate.least:
         return f"Kafka's fastest round was more than {TROUBLE_SPREAD} times as fast as its slowest"
@@ -48,9 +43,9 @@ def kafka_trouble(rounds: Rounds, key: str) -> str | None:
 
 
 def number(value: float) -> str:
-    """Three digits: more would be noise."""
+    """Three digits: more would be noise. A count has no decimals."""
     rounded = float(f"{value:.3g}")
-    return f"{rounded:,.0f}" if abs(rounded) >= 100 else f"{rounded:#.3g}"
+    return f"{rounded:,.0f}" if abs(rounded) >= 100 or value.is_integer() else f"{rounded:#.3g}"
 
 
 def as_json(about: dict[str, Any], rows: dict[str, Rounds]) -> str:

@@ -5,9 +5,11 @@ from enum import Enum
 
 
 class Section(Enum):
-    DEFAULTS = "With default settings"
-    MEMORY = "From memory"
-    CLUSTER = "Three nodes"
+    CLUSTER_DEFAULTS = "Three nodes"
+    DEFAULTS = "One node"
+    MEMORY = "One node without fsync"
+    CLUSTER = "The cost of replication"
+    FAR = "Distant nodes"
     FAILURES = "Failures of a node"
     SIZE = "Memory, start and stop"
     SERVER = "Slow disks and little memory"
@@ -75,10 +77,15 @@ SMALL = f"produce --connections 4 --partitions 64 {SMALL_INDEXES}"
 MEDIUM = f"{SMALL} --records 16 --record-size 1KiB"
 LARGE = "produce --connections 4 --partitions 4 --records 256 --record-size 1KiB"
 
+
+def perf_test_title(size: str, partitions: int) -> str:
+    return f"`kafka-producer-perf-test`, {size}, {partitions} partition{'s' * (partitions > 1)}"
+
+
 PERF_TESTS = tuple(
     Row(
         f"perf-test-{size}-{partitions}",
-        f"`kafka-producer-perf-test`, {name}, {partitions} partition{'s' * (partitions > 1)}",
+        perf_test_title(name, partitions),
         Section.DEFAULTS,
         Tool.PRODUCER,
         f"{partitions} 1 {size} {records}",
@@ -112,7 +119,7 @@ SINGLE = (
     ),
     Row(
         "synced-clients",
-        "8 Go clients wait for the disk after each record; Kafka with `flush.messages=1`",
+        "8 Go clients wait for each record, 64 partitions; Kafka with `flush.messages=1`",
         Section.DEFAULTS,
         Tool.GO,
         "synced 8",
@@ -130,7 +137,7 @@ SINGLE = (
     ),
     Row(
         "queue",
-        "Work queue, 10 Go clients",
+        "Work queue, 10 Go clients, 1 partition",
         Section.DEFAULTS,
         Tool.GO,
         "queue 10",
@@ -246,18 +253,27 @@ THREE_REPLICAS = "--replication-factor 3 --config min.insync.replicas=2"
 REPLICATED = tuple(Column(name, name, THREE_REPLICAS) for name in ("kafka", "klamm", "floor"))
 IN_SYNC = Column("klamm", "klamm", f"{THREE_REPLICAS} --flush default")
 ON_ACK = Column("on-ack", "klamm", f"{THREE_REPLICAS} --flush on-ack")
-OF_CLUSTERS = (REPLICATED[0], IN_SYNC, REPLICATED[2], ONE_REPLICA)
+# Without Kafka: with small requests, three JVMs are starved of CPU on two cores.
+OF_CLUSTERS = (IN_SYNC, REPLICATED[2], ONE_REPLICA)
+WARM_UP_OF_CLUSTERS = Row("", "", Section.CLUSTER, Tool.BENCH, SMALL, (REQUESTS,), REPLICATED[:1])
 
-CLUSTER = (
+CLUSTER_DEFAULTS = tuple(
     Row(
-        "cluster-perf-test",
-        "`kafka-producer-perf-test`, 1 KiB, 12 partitions",
-        Section.CLUSTER,
+        f"cluster-perf-test-{size}-{partitions}",
+        perf_test_title(name, partitions),
+        Section.CLUSTER_DEFAULTS,
         Tool.PRODUCER,
-        "12 3 1024 200000",
+        f"{partitions} 3 {size} {records}",
         (RECORDS, P99_MS, CPU_PER_RECORD),
         is_slow=True,
-    ),
+    )
+    for name, size, partitions, records in (
+        ("100 B", 100, 1, 1_000_000),
+        ("1 KiB", 1024, 1, 120_000),
+        ("1 KiB", 1024, 12, 200_000),
+    )
+)
+CLUSTER = (
     Row(
         "cluster-small",
         "One 100 B record per request",
@@ -295,8 +311,7 @@ P99_TRIPS = Figure("p99_round_trips", "p99, round trips")
 
 def far(id: str, title: str, tool: Tool, load: str, *figures: Figure) -> Row:
     columns = (REPLICATED[0], IN_SYNC)
-    title = f"{ROUND_TRIP_MS} ms between the nodes: {title}"
-    return Row(f"far-{id}", title, Section.CLUSTER, tool, load, figures, columns)
+    return Row(f"far-{id}", title, Section.FAR, tool, load, figures, columns)
 
 
 FAR = (
@@ -330,11 +345,17 @@ FAR = (
         "50 MiB/s offered to one partition",
         Tool.BENCH,
         "produce --connections 20 --partitions 1 --records 256 --record-size 1KiB --rate 200 --depth 5",
-        *(MIB, P50_TRIPS),
+        MIB,
     ),
-    far("transaction", "a transaction of one record", Tool.GO, "transaction 1", P50_TRIPS),
-    far("commit", "an offset commit", Tool.GO, "offset-commit 1", P50_TRIPS),
-    far("follower", "a consumer at a follower gets a record", Tool.GO, "at-follower 1", P50_TRIPS),
+    far("transaction", "A transaction of one record", Tool.GO, "transaction 1", P50_TRIPS),
+    far("commit", "An offset commit", Tool.GO, "offset-commit 1", P50_TRIPS),
+    far(
+        "follower",
+        "From a producer to a consumer that fetches from a follower",
+        Tool.GO,
+        "at-follower 1",
+        P50_TRIPS,
+    ),
 )
 
 
@@ -410,6 +431,8 @@ STEADY = Row(
 FAR_STEADY = replace(
     next(row for row in FAR if row.id == "far-bulk"),
     id="far-steady",
+    title=f"50 MiB/s to one partition, {ROUND_TRIP_MS} ms between three nodes, without fsync",
+    columns=(IN_SYNC,),
     section=Section.SERVER,
     figures=(MIB, P50_TRIPS, P99_TRIPS),
 )
@@ -445,7 +468,7 @@ SMALL_BATCHES = own(
 )
 IDLE_PARTITIONS = own(
     "idle-partitions",
-    "One record to a waiting consumer, from memory",
+    "One record to a waiting consumer, without fsync",
     Section.SERVER,
     Figure("cpu_ratio", "CPU with 1,000 ÷ 1 partitions"),
 )
@@ -453,7 +476,7 @@ SMALL_NODES = own(
     "small-nodes",
     "Three nodes with 256 MiB store ten times as much while six consumers replay",
     Section.SERVER,
-    Figure("lost_nodes", "killed or fenced"),
+    Figure("lost_nodes", "nodes killed or fenced"),
     MIB,
 )
 
@@ -462,6 +485,7 @@ ROWS = {
     for row in (
         *SINGLE,
         *(TLS, TLS_FROM_MEMORY, COLD, START, IDLE, PARTITIONS),
+        *CLUSTER_DEFAULTS,
         *CLUSTER,
         *FAR,
         *(CLUSTER_IDLE, FAILOVER, SILENCE, ROLLING),
