@@ -4,13 +4,15 @@
 //! * `sh`: needs klamm and a shell. A block that contains only `klamm serve` stands for the broker;
 //! * `sh stopped`: the same, while the broker is stopped;
 //! * `sh clients`: needs another Kafka client. `.ci/check-docs --clients` runs it;
+//! * `sh production`: belongs to `docs/production.md`, which `tests/production/run` runs;
 //! * `sh machine`: changes or occupies the machine. Only `.ci/check-docs` checks its options.
 //!
 //! A document that is read with `read_with_own_nodes` has no broker at first. Its `sh` blocks run line
 //! by line, and each `klamm serve` starts a node.
 //!
 //! A comment `<!-- sh … -->` prepares what the reader already has. Each line of a `text` block after
-//! commands must be in their output.
+//! commands must be in their output. A `console` block has both: commands after `$ `, and their whole output,
+//! in which one `…` stands for any text.
 
 use crate::support;
 
@@ -169,6 +171,19 @@ fn read_through(name: &str) {
                 }
                 ran += 1;
             }
+            "console" => {
+                for step in format!("\n{}", block.text).split("\n$ ").skip(1) {
+                    let (command, shown) = step.split_once('\n').unwrap_or((step, ""));
+                    let output = reader.run(&place, &format!("exec 2>&1\n{command}"));
+                    let (output, shown) = (output.trim_end(), shown.trim_end());
+                    let matches = match shown.split_once('…') {
+                        Some((start, end)) => output.starts_with(start) && output.ends_with(end),
+                        None => output == shown,
+                    };
+                    assert!(matches, "{place}: `{command}` prints\n{output}");
+                }
+                ran += 1;
+            }
             "sh clients" | "sh machine" => printed = None,
             "text" => {
                 let Some(printed) = printed.take() else {
@@ -181,10 +196,7 @@ fn read_through(name: &str) {
                     );
                 }
             }
-            other => assert!(
-                !other.starts_with("sh") && !other.starts_with("console"),
-                "{place}: no test runs ```{other}"
-            ),
+            other => assert!(!other.starts_with("sh"), "{place}: no test runs ```{other}"),
         }
     }
     assert!(ran > 0, "{name} has no commands to run");
