@@ -67,6 +67,8 @@ class Scene:
     def offset(self, topic: str, which: OffsetSpec) -> int | None:
         partition = TopicPartition(topic, 0)
         try:
+            # Otherwise librdkafka may keep the metadata of a restart, in which there was no leader.
+            self.admin.list_topics(topic, 10)
             return self.admin.list_offsets({partition: which})[partition].result().offset
         except KafkaException:
             return None

@@ -101,7 +101,7 @@ fn report(broker: &Broker, missing: &[Missing]) -> String {
                     "To put off the upgrade, start node {id} with its previous binary. That works until a majority of the voters has run the new one."
                 )
             } else {
-                "Start the other nodes. If they are lost for good, 'klamm cluster recover' continues without them.".into()
+                "Start the other nodes. If they are permanently lost, 'klamm cluster recover' continues without them.".into()
             },
         },
     };

@@ -97,7 +97,7 @@ impl Ownership {
                 (
                     format!("the bucket was claimed by the cluster {}", ids.join(" and by ")),
                     if self.has_claimed {
-                        format!("If that cluster is stopped for good, take the bucket back with {TAKE_OVER}. To keep both, stop this one, copy all objects to another prefix, start it with that URL, and take the copy over.")
+                        format!("If that cluster is permanently stopped, take the bucket back with {TAKE_OVER}. To keep both, stop this one, copy all objects to another prefix, start it with that URL, and take the copy over.")
                     } else {
                         format!("If that cluster is lost, stop this one, and restore it with `klamm backup restore`. If it runs, give each cluster a prefix of its own in {URL}. To begin a new backup here instead, run {TAKE_OVER}.")
                     },
@@ -105,7 +105,7 @@ impl Ownership {
             }
             Standing::Original => (
                 "this cluster was restored from the bucket, which still belongs to the original".into(),
-                format!("If the original is stopped for good, run {TAKE_OVER}. To keep both, stop this one, copy all objects to another prefix, start it with that URL, and take the copy over. An empty prefix does not work, because this cluster reads its restored records from the bucket."),
+                format!("If the original is permanently stopped, run {TAKE_OVER}. To keep both, stop this one, copy all objects to another prefix, start it with that URL, and take the copy over. An empty prefix does not work, because this cluster reads its restored records from the bucket."),
             ),
             Standing::Different(url) => (
                 format!("its bucket is not the one of the controller's node, which uses {url}"),

@@ -244,7 +244,7 @@ fn a_restore_names_the_access_that_returns_and_gives_no_schema_id_again() {
     let dry_run = format!("backup restore --from-bucket {} --dry-run", directory.url());
     let said = site.at.ok(&format!("{dry_run} --at {time}"));
     assert!(
-        said.contains("can log in again:\n  former\n")
+        said.contains("can authenticate again:\n  former\n")
             && said.contains("deleted topics: short-lived"),
         "{said}"
     );

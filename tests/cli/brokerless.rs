@@ -152,7 +152,7 @@ fn server_properties_are_converted() {
     at.fails(
         1,
         "config import server.properties --to klamm.toml",
-        &["cannot write klamm.toml", "exists"],
+        &["klamm.toml already exists", "a new file with --to"],
     );
     assert_eq!(
         at.json("config import server.properties")["notes"][0]["key"],

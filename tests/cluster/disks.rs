@@ -101,7 +101,7 @@ fn disk_is_emptied_under_load_although_its_node_is_killed_in_a_switch() {
     let listed = cluster.runs(&format!("cluster log-dirs --broker 3 --topic {TOPIC}"));
     assert_eq!(listed.matches("moving here").count(), 3, "{listed}");
     let cancelled = cluster.runs("cluster move-logs 3 --cancel");
-    assert!(cancelled.starts_with("Cancelled the move of 3 replicas"));
+    assert!(cancelled.starts_with("Canceled the move of 3 replicas"));
     assert_eq!(disks.logs(1), [""; 0]);
     let events = cluster.runs("cluster events --node 3");
     for words in [

@@ -112,7 +112,7 @@ fn replica_that_a_move_adds_does_not_make_its_partition_under_replicated() {
     cluster.runs("config alter --broker 3 --add-config follower.replication.throttled.rate=0");
     cluster.runs("topic alter orders --config follower.replication.throttled.replicas=0:3");
     cluster.runs("topic reassign orders:0 --replicas 1,3 --no-wait");
-    cluster.wait_for_status("some partitions are being moved");
+    cluster.wait_for_status("some partitions are being reassigned");
     let counts = |cluster: &Cluster| {
         let described = json_of(
             cluster,

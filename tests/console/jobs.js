@@ -75,10 +75,10 @@ scenario(
     await user.sees("60 dead letters in dlq.jobs");
     await page.getByRole("link", { name: "workers" }).first().click();
     await user.seesFigure("Waiting to be sent back", "60");
-    await user.click("Send all back");
+    await user.click("Redrive all");
     await page.getByRole("dialog").getByText("60 messages to jobs").waitFor();
     const command = await user.dialogCommand();
-    await user.confirm("Send back");
+    await user.confirm("Redrive");
     await user.seesFigure("Waiting to be sent back", "0");
     await user.seesColumn("Dead letters", "State", Array(50).fill("sent back"));
     assert.match(node.shell(command), /nothing to send back/);

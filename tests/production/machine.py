@@ -99,6 +99,8 @@ def main():
             machine = Machine(os.environ["MACHINE"])
             machine.stop(signal.SIGTERM)
             machine.start(waits=options != ["--no-block"])
+        case "systemctl", "reset-failed", "klamm":
+            pass
         case "chown", "klamm", *paths:
             assert all(map(os.path.exists, paths)), paths
         case command:

@@ -31,7 +31,8 @@ fn cluster_keeps_its_trash_its_unread_records_and_its_dead_letter() {
     let at = Terminal::of(cluster.bootstrap());
     assert_eq!(at.ok("consume grown --group billing -n 1"), "unread\n");
     assert_eq!(at.ok("consume jobs --share-group workers -n 1"), "2\n");
-    assert_committed(&cluster, "__dead-letters-workers", "1\n");
+    at.ok("share redrive workers --skipped-jobs --execute");
+    assert_committed(&cluster, "jobs", "0\n1\n2\n1\n");
     // Only their arrival time keeps these records within the retention.
     assert_committed(&cluster, "backfill", &lines(0..20, 0));
 }

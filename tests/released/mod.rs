@@ -49,7 +49,10 @@ fn unpack(archive: &str) -> TempDir {
 /// A broker on a copy of a released data directory.
 fn open(archive: &str) -> (BrokerProcess, TempDir) {
     let dir = unpack(archive);
-    let broker = Launch::default().data(dir.path().join("data")).start();
+    let broker = Launch::default()
+        .on_own_port()
+        .data(dir.path().join("data"))
+        .start();
     (broker, dir)
 }
 

@@ -421,7 +421,7 @@ fn group_that_began_at_the_end_is_a_problem_until_it_gets_records() {
         ..following()
     });
     assert_eq!(world.problems(20, |_| {}), [BeganAtEnd]);
-    world.assert_says("auto.offset.reset decides");
+    world.assert_says("auto.offset.reset sets where");
     let work = |world: &mut World| {
         world.produce();
         world.commit_every(5, 0);
@@ -702,7 +702,7 @@ fn share_group_that_began_at_the_end_is_a_problem_until_it_gets_jobs() {
         last_offset: 39,
     }];
     assert_eq!(world.problems(20, |_| {}), [BeganAtEnd]);
-    world.assert_says("skipped 40 earlier records. share.auto.offset.reset decides");
+    world.assert_says("skipped 40 earlier records. share.auto.offset.reset sets where");
     world.produce();
     assert_eq!(world.problems(3600, |world| world.committed = 41), []);
     assert_eq!(world.run(1, |_| {}), []);

@@ -263,7 +263,7 @@ impl Purge {
         if self.dry_run {
             let doomed = Doomed::list(client).await?;
             return format.print(&doomed, || {
-                format!("Would delete {doomed} from the bucket for good.\n")
+                format!("Would delete {doomed} from the bucket permanently.\n")
             });
         }
         if !self.yes {
@@ -318,7 +318,7 @@ impl fmt::Display for Doomed {
 
 async fn confirm(client: &Client) -> Result {
     note(format!(
-        "This deletes {} from the bucket for good. Earlier mistakes can then no longer be undone.",
+        "This deletes {} from the bucket permanently. Earlier mistakes can then no longer be undone.",
         Doomed::list(client).await?
     ));
     if !io::stdin().is_terminal() {

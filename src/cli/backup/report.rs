@@ -218,8 +218,8 @@ impl Report {
                 .sum();
             let records = match (topic.has_backup, topic.is_compacted) {
                 (false, _) => "none were uploaded",
-                (true, true) => "are downloaded",
-                (true, false) => "are read from the bucket",
+                (true, true) => "are downloaded before the start",
+                (true, false) => "are read from the bucket after the start",
             };
             table.row([
                 topic.name.clone(),
@@ -424,9 +424,9 @@ impl Report {
         if self.has_audit_log {
             text += "   It had an audit log, so the node needs audit.enable=true and its other audit configs.\n";
         }
-        text += "2. If the original cluster is stopped for good, run `klamm backup take-over`. Until then, this\n   \
+        text += "2. If the original cluster is permanently stopped, run `klamm backup take-over`. Until then, this\n   \
                  cluster only reads the bucket, and its new records have no backup.\n\
-                 3. Add further nodes with the same configuration and --join. Topics then get their replicas back.\n";
+                 3. Add further nodes with the same configuration, and with --join unless that configuration lists the nodes. Topics then get their replicas back.\n";
         if !self.kept_configs.is_empty() {
             let configs: Vec<_> = self
                 .kept_configs

@@ -30,7 +30,7 @@ pub struct Status {}
 
 #[derive(Args)]
 #[command(
-    after_help = "Only one cluster owns a bucket, and only the owner writes and deletes objects. A restored cluster only reads the bucket until it takes it over. Do that only if the owner is stopped for good: both clusters would otherwise delete objects that the other one needs.
+    after_help = "Only one cluster owns a bucket, and only the owner writes and deletes objects. A restored cluster only reads the bucket until it takes it over. Do that only if the owner is permanently stopped: both clusters would otherwise delete objects that the other one needs.
 
 Examples:
   klamm backup take-over"
@@ -106,7 +106,7 @@ fn question(backup: &Backup) -> String {
         )
     });
     format!(
-        "The bucket belongs to the cluster {}. That cluster must be stopped for good: this one will delete objects that it needs.{}",
+        "The bucket belongs to the cluster {}. That cluster must be permanently stopped: this one will delete objects that it needs.{}",
         list(&backup.owners),
         newer.unwrap_or_default()
     )

@@ -235,7 +235,7 @@ impl MoveLogs {
             (true, true, _) => format!("Node {node} is not moving these replicas.\n"),
             (true, false, _) => format!("Nothing has to move on node {node}.\n"),
             (_, true, true) => format!("{}\nThe move of {amount} would be cancelled.\n", plan()),
-            (_, true, false) => format!("Cancelled the move of {amount}.\n"),
+            (_, true, false) => format!("Canceled the move of {amount}.\n"),
             (_, _, true) => {
                 let seconds = self
                     .rate

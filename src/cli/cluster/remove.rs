@@ -217,7 +217,7 @@ impl Remove {
         let answer = serde_json::json!({ "nodes": self.nodes, "cancelled_moves": cancelled });
         format.print(&answer, || {
             format!(
-                "The cluster keeps {}. Cancelled {}. Partitions that have already moved stay where they are, until 'klamm cluster rebalance'.\n",
+                "The cluster keeps {}. Canceled {}. Partitions that have already moved stay where they are, until 'klamm cluster rebalance'.\n",
                 named(&self.nodes),
                 plural(cancelled as i64, "reassignment")
             )

@@ -130,7 +130,7 @@ impl Token {
 }
 
 const ROTATION: &str = "\
-1. Copy the file to all nodes, and restart one after the other with --secret-file FILE.
+1. Copy the file to all nodes, and restart one after the other with --secret-file FILE or KLAMM_SECRET_FILE.
 2. If the cluster was created with --secure, give all clients the new security/ca.pem.
 3. Delete the second line of the file, and restart one node after the other again.
 ";

@@ -17,9 +17,7 @@ use klamm_client::words::plural;
 
 #[derive(Args)]
 #[command(
-    after_help = "The TOML goes to standard output, or to --to FILE. Configs that were changed or left out are listed on standard error, and in
-comments at the end of the TOML. Passwords in supported configs are part of the TOML, and --to FILE then creates a file that
-only its owner can read. If klamm cannot apply a security restriction, the command fails, and a node refuses to start with the TOML until you have edited it.
+    after_help = "The TOML goes to standard output, or to --to FILE. Configs that were changed or left out are listed on standard error, and in comments at the end of the TOML. Passwords in supported configs are part of the TOML, and --to FILE then creates a file that only its owner can read. If klamm cannot apply a security restriction, the command fails, and a node refuses to start with the TOML until you have edited it.
 
 Examples:
   klamm config import server.properties > klamm.toml
@@ -50,7 +48,13 @@ impl Import {
             let mut options = OpenOptions::new();
             let file = options.write(true).create_new(true).mode(mode).open(to);
             file.and_then(|mut file| file.write_all(imported.toml.as_bytes()))
-                .map_err(CliError::file("write", to))?;
+                .map_err(|error| match error.kind() {
+                    std::io::ErrorKind::AlreadyExists => CliError::failed_with_tip(
+                        format!("{} already exists, and was not changed", to.display()),
+                        "specify a new file with --to",
+                    ),
+                    _ => CliError::file("write", to)(error),
+                })?;
         }
         let lost = imported.notes.iter().filter(|note| note.blocks_start);
         let lost: Vec<&str> = lost.map(|note| &*note.key).collect();

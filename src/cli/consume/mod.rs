@@ -45,8 +45,7 @@ use klamm_protocol::share::{ACCEPT, REJECT, RELEASE};
 
 #[derive(Args)]
 #[command(
-    after_help = "By default the command shows new records until Ctrl-C. It also reads partitions that are added, and new topics that match a pattern.
-In a pattern, * matches any text and ? matches one character; a regular expression begins with ^.
+    after_help = "By default the command shows new records until Ctrl-C. It also reads partitions that are added, and new topics that match a pattern. In a pattern, * matches any text and ? matches one character; a regular expression begins with ^.
 
 In a group, the command commits or acknowledges a record after it has printed the record and the program behind a pipe has read it. The command waits for that before it exits. In a share group, --exit-at-end exits when the group has completed the existing records, or has delivered no record for 3 seconds.
 
@@ -54,8 +53,7 @@ A filter decodes records that have a schema, also without --decode. --since begi
 
 With --decode, a key or value without a schema id is shown unchanged. A key or value that cannot be decoded is also shown unchanged, with a warning, and the exit code is 3.
 
-Format: %t topic, %p partition, %o offset, %T timestamp (ms), %d date, %k key, %v value, %h headers, %K and %V lengths of key and value,
-%% percent sign; \\n, \\t, \\r, \\0, \\\\, \\xHH.
+Format: %t topic, %p partition, %o offset, %T timestamp (ms), %d date, %k key, %v value, %h headers, %K and %V lengths of key and value, %% percent sign; \\n, \\t, \\r, \\0, \\\\, \\xHH.
 
 Examples:
   klamm consume orders

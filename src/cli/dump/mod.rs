@@ -26,10 +26,7 @@ use klamm_storage::names::SET_ASIDE;
 
 #[derive(Args)]
 #[command(
-    after_help = "The name of a file determines its format: *.log, *.index, *.timeindex, *.txnindex, *.snapshot, *.checkpoint, leader-epoch-checkpoint,
-the offset checkpoints, partition.metadata, meta.properties, journal, events.jsonl, and klamm's metadata (metadata/*.log, *.snapshot, voter,
-committed).
-With --output json, each batch or entry is one JSON object on one line.
+    after_help = "The name of a file determines its format: *.log, *.index, *.timeindex, *.txnindex, *.snapshot, *.checkpoint, leader-epoch-checkpoint, the offset checkpoints, partition.metadata, meta.properties, journal, events.jsonl, and klamm's metadata (metadata/*.log, *.snapshot, voter, committed). With --output json, each batch or entry is one JSON object on one line.
 
 Examples:
   klamm dump klamm-data/orders-0/00000000000000000000.log

@@ -184,7 +184,7 @@ impl Promote {
         };
         format.print(&cancelled, || {
             format!(
-                "Cancelled the promotion of {}.\n",
+                "Canceled the promotion of {}.\n",
                 plural(cancelled.topics.len() as i64, "topic")
             )
         })

@@ -181,7 +181,7 @@ fn summary(link: &LinkStatus) -> Vec<String> {
         let mut partitions = link.topics.iter().flat_map(|it| &it.partitions);
         let is_known = link.bytes_per_second.is_none() && partitions.all(|it| it.problem.is_none());
         lines.push(format!(
-            "The lag is {}{}, and up to {}.",
+            "The lag is {}{}, and the largest delay is {}.",
             if is_known { "" } else { "at least " },
             plural(link.lag, "record"),
             span(link.lag_seconds)

@@ -97,7 +97,7 @@ impl ApplyArgs {
             .for_each(|it| note(format!("warning: {}", escaped(it))));
         if plan.undeclared > 0 {
             note(format!(
-                "The files do not declare {} of the cluster's ACLs, quota limits and configs. --prune removes them.",
+                "The files do not declare {} of the cluster's ACLs, quota limits and configs. --prune --dry-run lists them, and --prune removes them.",
                 plan.undeclared
             ));
         }

@@ -221,7 +221,7 @@ fn text(skipped: &SkippedJob) -> String {
         ..
     } = skipped.job;
     let what = match state {
-        "scheduled" => "Cancelled the scheduled job",
+        "scheduled" => "Canceled the scheduled job",
         _ => "Skipped the job",
     };
     let letter = if skipped.has_dead_letter {

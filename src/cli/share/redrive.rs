@@ -24,12 +24,9 @@ use klamm_client::words::plural;
 
 #[derive(Args)]
 #[command(
-    after_help = "Each record is appended to its partition again, with its key, value and headers. So every group that
-reads the topic gets it again. Jobs that an operator has skipped are left out; --skipped-jobs sends only those.
+    after_help = "Each record is appended to its partition again, with its key, value and headers. So every group that reads the topic gets it again. Jobs that an operator has skipped are left out; --skipped-jobs sends only those.
 
-The command commits its progress in the group klamm-redrive-GROUP, whose offsets do not expire. The next run sends only newer
-dead letters, and those that had to be skipped. After a run was killed or has failed, the next one sends no record twice
-if it starts within producer.id.expiration.ms (1 day). If two runs overlap, one of them stops.
+The command commits its progress in the group klamm-redrive-GROUP, whose offsets do not expire. The next run sends only newer dead letters, and those that had to be skipped. After a run was killed or has failed, the next one sends no record twice if it starts within producer.id.expiration.ms (1 day). If two runs overlap, one of them stops.
 
 With a filter, the other dead letters stay for a later run. --since and --until select by the time at which a job failed.
 

@@ -18,8 +18,7 @@ use klamm_client::words::plural;
 
 #[derive(Args)]
 #[command(
-    after_help = "The command searches all partitions for the key, writes a tombstone where it has a value, and removes
-its values from all replicas at once. The tombstone has the key, and stays for delete.retention.ms.
+    after_help = "The command searches all partitions for the key, writes a tombstone where it has a value, and removes its values from all replicas at once. The tombstone has the key, and stays for delete.retention.ms.
 
 Then each node checks its segments, its journal, its quarantined records, the trash and the dead letters. If a value may still exist somewhere, such as on a stopped node, in a mirror or in the bucket, the command reports where, says what to run, and exits with 1. You can repeat the command at any time.
 

@@ -13,8 +13,7 @@ use klamm_network::connection::ClientError;
 
 #[derive(Args)]
 #[command(
-    after_help = "Writes an abort marker to the partition without the transaction coordinator. Use it only for transactions that
-'klamm transaction find-hanging' reports; abort others with 'klamm transaction fence'.
+    after_help = "Writes an abort marker to the partition without the transaction coordinator. Use it only for transactions that 'klamm transaction find-hanging' reports; abort others with 'klamm transaction fence'.
 
 Examples:
   klamm transaction abort orders:0 --start-offset 1234 --dry-run

@@ -27,8 +27,7 @@ const AT_ONCE: usize = 500;
 
 #[derive(Args)]
 #[command(
-    after_help = "A transaction hangs in a partition if no transaction coordinator knows that it includes the partition. It never ends
-there, and consumers with read_committed cannot read past it. 'klamm transaction abort' aborts such a transaction.
+    after_help = "A transaction hangs in a partition if no transaction coordinator knows that it includes the partition. It never ends there, and consumers with read_committed cannot read past it. 'klamm transaction abort' aborts such a transaction.
 
 Examples:
   klamm transaction find-hanging

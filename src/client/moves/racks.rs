@@ -77,7 +77,7 @@ impl RackLoss {
                 "{warning}, because node {} is down",
                 list(&self.stopped_nodes)
             ),
-            "run the command again when the node is back; if it is lost for good, --force accepts fewer racks",
+            "run the command again when the node is back; if it is permanently lost, --force accepts fewer racks",
         ))
     }
 }

@@ -120,7 +120,7 @@ impl Facts {
         Err(MoveError::refused(
             format!("{REFUSAL} while node {id} is down"),
             format!(
-                "start it; if it is lost for good, 'klamm cluster remove {id}' moves its replicas"
+                "start it; if it is permanently lost, 'klamm cluster remove {id}' moves its replicas"
             ),
         ))
     }

@@ -346,6 +346,6 @@ fn require_leaders(metadata: &ClusterMetadata, nodes: &[BrokerId]) -> Result<(),
             "{}: {partitions} records cannot be copied",
             refusal_of(nodes)
         ),
-        "start the stopped nodes again; if they are lost for good, 'klamm cluster elect --unclean' continues with the replicas that remain. A topic without any can only be deleted ('klamm topic describe --unavailable-partitions' lists them)",
+        "start the stopped nodes again; if they are permanently lost, 'klamm cluster elect --unclean' continues with the replicas that remain. A topic without any can only be deleted ('klamm topic describe --unavailable-partitions' lists them)",
     ))
 }

@@ -156,7 +156,7 @@ impl Facts {
             message += &format!(" (node {} is leaving)", list(leaving));
         }
         let tip = if staying >= shortage.factor {
-            "start the stopped nodes; if they are lost for good, add them to this command"
+            "start the stopped nodes; if they are permanently lost, add them to this command"
                 .to_owned()
         } else {
             format!(

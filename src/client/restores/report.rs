@@ -199,7 +199,7 @@ None => format!("{key} is reset to its default, so that no record is removed aga
         };
         match self.scope {
             Scope::TrashedTopic => {
-                format!("The trash has {source}, deleted at {at}: {partitions}, {offsets}.")
+                format!("The trash has topic {source}, deleted at {at}: {partitions}, {offsets}.")
             }
             Scope::TrashedRecords if self.offsets == 0 => {
                 format!("The changed configs of {source} have removed no records yet.")

@@ -17,8 +17,7 @@ use klamm_base::ids::BrokerId;
 use klamm_base::metadata::Roles;
 use klamm_protocol::node_state::{NO_SUCCESSOR, UNCLEAN_ELECTION};
 
-pub const RECOVER: &str =
-    "If the majority is lost for good, `klamm cluster recover` continues from a node that remains";
+pub const RECOVER: &str = "If the majority is permanently lost, `klamm cluster recover` continues from a node that remains";
 /// The kind of the problem that the user lacks rights. It says nothing about the cluster.
 const HIDDEN_TOPICS: &str = "hidden_topics";
 /// The kind of the problem that the nodes have different values for a setting.
@@ -373,7 +372,7 @@ fn problems(facts: &Facts, nodes: &[NodeStatus]) -> Vec<Problem> {
             ),
             "down" => add(
                 Kind::NodeDown,
-                format!("node {} is down, and with it {replicas}", node.id),
+                format!("node {} is down, with {replicas}", node.id),
             ),
             "unreachable" => add(
                 Kind::Unreachable,
@@ -445,7 +444,7 @@ fn summary(nodes: &[NodeStatus], problems: &[Problem]) -> String {
     } else if nodes.iter().any(|node| node.state == "unreachable") {
         "some nodes do not answer this command"
     } else if has(Kind::CatchingUp) && !problems.iter().any(|problem| problem.is_fault) {
-        "everything works, and some partitions are being moved"
+        "everything works, and some partitions are being reassigned"
     } else if has(Kind::NodeDown) && nodes.iter().all(|node| node.out_of_sync == 0) {
         "everything works, but a node without replicas is down"
     } else if down > 0 {
@@ -520,13 +519,13 @@ fn next_step(facts: &Facts, nodes: &[NodeStatus], problems: &[Problem]) -> Optio
         }
         return Some(match facts.quorum {
             Some(_) if can_elect => format!(
-                "{step}. After a clean stop, partitions wait a minute for their last leader, and then return by themselves. If they do not, and a node is lost for good, `klamm cluster elect --unclean` shows what would be lost, and continues with the other replicas"
+                "{step}. After a clean stop, partitions wait a minute for their last leader, and then return by themselves. If they do not, and a node is permanently lost, `klamm cluster elect --unclean` shows what would be lost, and continues with the other replicas"
             ),
             Some(_) if facts.leaving.contains(first) => {
                 format!("{step}, or finish the removal with `klamm cluster remove {first}`")
             }
             Some(_) => format!(
-                "{step}. If a node is lost for good, add another one (`klamm cluster token` shows how) and run `klamm cluster remove {first}`"
+                "{step}. If a node is permanently lost, add another one (`klamm cluster token` shows how) and run `klamm cluster remove {first}`"
             ),
             None => format!("{step}. {RECOVER}"),
         });
@@ -610,7 +609,7 @@ fn step_towards_replicas(facts: &Facts) -> Option<String> {
     if few.is_empty() && !growing.is_empty() {
         let have = if growing.len() == 1 { "has" } else { "have" };
         return Some(format!(
-            "{} {have} fewer than {SAFE_REPLICAS} replicas. The cluster adds them as soon as {SAFE_REPLICAS} nodes have enough free space, and are neither cordoned nor leaving. `klamm cluster log-dirs` shows the disks",
+            "{} {have} fewer than {SAFE_REPLICAS} replicas. The cluster adds the replicas automatically. For that, {SAFE_REPLICAS} nodes must have enough free space, and be neither cordoned nor leaving. `klamm cluster log-dirs` shows the disks",
             plural(growing.len() as i64, "topic")
         ));
     }

@@ -137,7 +137,7 @@ fn problems_say_what_and_why() {
         [
             "1 partition cannot be read or written, because the latest records may be on stopped node 3: t-1",
             "1 partition rejects writes with acks=all, because fewer replicas than min.insync.replicas are in sync: t-2",
-            "node 3 is down, and with it 2 replicas",
+            "node 3 is down, with 2 replicas",
         ]
     );
     assert_eq!(status.summary, "3 nodes: some partitions are offline.");

@@ -156,7 +156,7 @@ pub fn doubt(own: BrokerId, went_back: &[VoterKey], missing: &[VoterKey]) -> Con
             "The metadata log of {went_back} is shorter than it was, probably because a disk was rolled back to a snapshot. The newest metadata may exist only on {missing}, so no controller is elected."
         ),
         advice: format!(
-            "Start {missing}. If that is impossible for good, stop all nodes, and run `klamm cluster recover --from-this-node --data DIR` on node {own}."
+            "Start {missing}. If that will never be possible, stop all nodes, and run `klamm cluster recover --from-this-node --data DIR` on node {own}."
         ),
     }
 }

@@ -142,7 +142,7 @@ impl Peers {
                     "A node of another cluster answers at {address}, the address of node {id}."
                 ),
                 advice: format!(
-                    "If that is node {id} with an empty disk, stop it, move its data directory away, and start it with the --join option that 'klamm cluster token' prints on a running node. If node {id} is gone for good, use 'klamm cluster remove {id}'."
+                    "If that is node {id} with an empty disk, stop it, move its data directory away, and start it with the --join option that 'klamm cluster token' prints on a running node. If node {id} is permanently lost, use 'klamm cluster remove {id}'."
                 ),
             },
             false => Concern {
@@ -151,7 +151,7 @@ impl Peers {
                     greeted.node_id
                 ),
                 advice: format!(
-                    "Start node {id} at a free address. If it is gone for good, use 'klamm cluster remove {id}'."
+                    "Start node {id} at a free address. If it is permanently lost, use 'klamm cluster remove {id}'."
                 ),
             },
         };

@@ -73,12 +73,12 @@ fn refusal_names_the_missing_right() {
 
     allow(&node, "bob", Create, Topic, "own");
     let message = bob.post(&topics, json!({"topic_name": "u"})).error(40301);
-    assert!(message.contains("topic u") && message.contains("right CREATE"));
+    assert!(message.contains("topic u") && message.contains("permission CREATE"));
     bob.post(&topics, json!({"topic_name": "own"})).ok();
 
     allow(&node, "bob", Write, Topic, "missing");
     let receipt = bob.post(&format!("{topics}/missing/records"), "{}").body;
-    assert!(receipt.contains("right CREATE"), "{receipt}");
+    assert!(receipt.contains("permission CREATE"), "{receipt}");
 
     allow(&node, "bob", Read, Group, "g");
     bob.post("/consumers/g", json!({"name": "i"})).ok();

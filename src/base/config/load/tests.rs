@@ -304,7 +304,7 @@ fn type_errors_name_the_expected_type() {
         );
     }
     assert!(told("num.network.threads = 8").contains("klamm runs one thread per core"));
-    assert!(told("retention.ms = 8").contains("the default of all topics is `log.retention.ms`"));
+    assert!(told("retention.ms = 8").contains("sets its default is `log.retention.ms`"));
 }
 
 #[test]

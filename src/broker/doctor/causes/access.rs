@@ -61,7 +61,7 @@ pub fn closed(why: Closing, cause: &str, protocol: Protocol) -> Finding {
     // The errors of TLS are worded for both ends of a connection.
     let cause = cause
         .replace("the other side", "the client")
-        .replace("of this one", "of the broker");
+        .replace("presented certificate", "certificate of the broker");
     Finding::new(Kind::ConnectionRefused, cause, advice)
 }
 

@@ -94,8 +94,8 @@ fn concern(id: BrokerId, verdict: &Verdict) -> Option<Concern> {
                     "{effect}, because it cannot compare its clock with {}.",
                     nodes.join(" or ")
                 ),
-                advice: "Start these nodes, or repair the network between them. If a node is lost \
-                         for good, remove it with 'klamm cluster remove'."
+                advice: "Start these nodes, or repair the network between them. If a node is \
+                         permanently lost, remove it with 'klamm cluster remove'."
                     .into(),
             })
         }

@@ -143,9 +143,10 @@ pub(super) async fn report_unpublished(broker: &Broker) {
                     broker.id,
                     list(&nodes)
                 ),
-                advice: "Start that node. If it is lost for good, check the retention with 'klamm \
+                advice:
+                    "Start that node. If it is permanently lost, check the retention with 'klamm \
                          topic describe', then remove the node with 'klamm cluster remove'."
-                    .into(),
+                        .into(),
             };
             warn!("{} {}", concern.problem, concern.advice);
             broker.concerns().raise(UNKNOWN, "", concern);

@@ -89,7 +89,7 @@ fn concern(own: BrokerId, absent: BrokerId, partitions: &[&Partition]) -> Concer
             "Node {own} keeps tombstones and transaction markers of {what} longer than delete.retention.ms, because node {absent} may not have them."
         ),
         advice: format!(
-            "Start node {absent}. If it is gone for good, run `klamm cluster remove {absent}`."
+            "Start node {absent}. If it is permanently lost, run `klamm cluster remove {absent}`."
         ),
     }
 }

@@ -234,7 +234,7 @@ async fn cancel(client: &Client, format: Format) -> Result {
     format.print(&answer, || match state.cancelled {
         0 => "No partition rebalance is in progress.\n".into(),
         count => format!(
-            "Cancelled {}. Partitions that have already moved stay where they are.\n",
+            "Canceled {}. Partitions that have already moved stay where they are.\n",
             plural(count, "reassignment")
         ),
     })
@@ -247,7 +247,7 @@ fn summary(answer: &Rebalanced) -> String {
     };
     if answer.plan.skipped_partitions > 0 {
         text += &format!(
-            "\nThe plan leaves out {}: replicas are being moved or are not in sync. Run the command again later.",
+            "\nThe plan leaves out {}: replicas are being reassigned or are not in sync. Run the command again later.",
             plural(answer.plan.skipped_partitions as i64, "partition")
         );
     }

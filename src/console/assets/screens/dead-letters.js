@@ -90,7 +90,7 @@ function Letters({ group, topic }) {
     ],
   ];
   const actions = html`<${Button} onClick=${() => onEnd()}>Refresh<//>
-    ${!readOnly() && html`<${Button} kind="primary" aria-haspopup="dialog" disabled=${!waiting} onClick=${() => setConfirmed(totals)}>Send all back<//>`}`;
+    ${!readOnly() && html`<${Button} kind="primary" aria-haspopup="dialog" disabled=${!waiting} onClick=${() => setConfirmed(totals)}>Redrive all<//>`}`;
   if (feed.error?.status === 404)
     return html`<${Empty} icon="check" title="No dead letters">Their topic ${topic} does not exist yet.<//>`;
   return html`<${Failure} error=${feed.error} retry=${() => feed.read()} />

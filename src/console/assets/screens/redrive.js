@@ -91,7 +91,7 @@ export function SendBack({ group, counted, mayForget, onEnd, onClose }) {
     }
   }
   const command = klamm("share redrive", [group], { execute: true, "forget-skipped": forgets });
-  return html`<${Ask} title="Send all dead letters back?" verb="Send back" stops command=${command} action=${action} onClose=${onClose}>
+  return html`<${Ask} title="Redrive all dead letters?" verb="Redrive" stops command=${command} action=${action} onClose=${onClose}>
     <ul class="findings">
       ${[...counted.records].map(([topic, number]) => html`<li>${counted.isDone ? "" : "At least "}<b>${plural(number, "message")}</b> to ${topic}</li>`)}
     </ul>

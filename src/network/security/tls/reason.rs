@@ -117,13 +117,13 @@ fn alert(alert: AlertDescription) -> String {
         AlertDescription::UnknownCA
         | AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown => {
-            "the other side does not trust the certificate of this one".into()
+            "the other side does not trust the presented certificate".into()
         }
         AlertDescription::UnsupportedCertificate => {
-            "the other side does not support the certificate of this one, or it is for another purpose".into()
+            "the other side does not support the presented certificate, or the certificate is for another purpose".into()
         }
         AlertDescription::CertificateExpired => {
-            "the other side says that the certificate of this one has expired".into()
+            "the other side reports that the presented certificate has expired".into()
         }
         AlertDescription::CertificateRequired => "the other side requires a certificate".into(),
         AlertDescription::DecryptError => {

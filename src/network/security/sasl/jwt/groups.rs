@@ -19,7 +19,7 @@ pub(super) fn read(claims: &Map<String, Value>, name: &str) -> Result<Option<Arc
     let value = match find(claims, name) {
         _ if is_elsewhere(claims, name) => {
             return Err(format!(
-                "the provider has replaced its claim {name} with a reference, as Entra ID does above 200 groups; let it send only the groups that are assigned to the application"
+                "the provider has replaced its claim {name} with a reference, as Entra ID does above 200 groups; configure it to send only the groups that are assigned to the application"
             ));
         }
         Found::Nothing => return Ok(None),
