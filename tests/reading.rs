@@ -126,7 +126,12 @@ fn records_lost_while_they_are_sent_end_the_connection_and_the_next_fetch_has_th
     assert!(rest.len() < length, "the response cannot be whole");
     let failed = client.try_fetch("t", 0, 1900, 1 << 20).err();
     assert_eq!(failed, Some(ErrorCode::KafkaStorageError));
-    assert!(client.try_fetch("t", 0, 0, 64 << 10).is_ok());
+    // The node now examines the damage. That fails the map again, and closes a connection that is sending from it.
+    let response = support::waiting::eventually("the intact records", || {
+        let request = fetch_request("t", 0, 0, 64 << 10);
+        node.connect().try_call(11, &request).ok()
+    });
+    assert_eq!(response.responses[0].partitions[0].error_code, 0);
 }
 
 #[test]

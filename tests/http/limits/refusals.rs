@@ -84,5 +84,8 @@ fn refusal_names_the_missing_right() {
     bob.post("/consumers/g", json!({"name": "i"})).ok();
     let offsets = json!({"offsets": [{"topic": "t", "partition": 0, "offset": 0}]});
     let commit = bob.post("/consumers/g/instances/i/offsets", offsets);
-    assert!(commit.error(40301).contains("right READ"), "{commit:?}");
+    assert!(
+        commit.error(40301).contains("permission READ"),
+        "{commit:?}"
+    );
 }
