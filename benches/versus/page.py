@@ -57,8 +57,8 @@ def trouble(row: Row, results: Results) -> str | None:
 def with_range(spread: Spread | None) -> str:
     if spread is None:
         return "–"
-    least, most = number(spread.least), number(spread.most)
-    return number(spread.median) + ("" if least == most else f" [{least}–{most}]")
+    median, least, most = spread.texts()
+    return median if least == most else f"{median} [{least}–{most}]"
 
 
 def versus_kafka(row: Row, results: Results, figure: Figure) -> str:
@@ -108,7 +108,7 @@ def readme_table(results: Results) -> str:
         figure = next(it for it in row.figures if it.key == key)
         kafka, klamm = (spread_of(row, results, name, figure) for name in ("kafka", "klamm"))
         assert kafka and klamm, f"{id} was not measured on both"
-        medians = (number(kafka.median), number(klamm.median))
+        medians = (kafka.texts()[0], klamm.texts()[0])
         lines.append([title, figure.unit, *medians, versus_kafka(row, results, figure)])
     return markdown(["Load", "Unit", "Kafka", "klamm", RATIO], lines)
 

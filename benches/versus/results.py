@@ -23,6 +23,12 @@ class Spread:
     def of(values: list[float]) -> Spread | None:
         return Spread(statistics.median(values), min(values), max(values)) if values else None
 
+    def texts(self) -> list[str]:
+        """The median, the least and the most. If all are whole numbers, they have no decimals."""
+        values = (self.median, self.least, self.most)
+        is_count = all(it.is_integer() for it in values)
+        return [f"{it:.0f}" if is_count and it < 100 else number(it) for it in values]
+
 
 def values(rounds: Rounds, column: str, key: str) -> list[float]:
     return [figures[key] for figures in rounds.get(column, ()) if key in figures]
@@ -43,9 +49,9 @@ def kafka_trouble(rounds: Rounds, key: str) -> str | None:
 
 
 def number(value: float) -> str:
-    """Three digits: more would be noise. A count has no decimals."""
+    """Three digits: more would be noise."""
     rounded = float(f"{value:.3g}")
-    return f"{rounded:,.0f}" if abs(rounded) >= 100 or value.is_integer() else f"{rounded:#.3g}"
+    return f"{rounded:,.0f}" if abs(rounded) >= 100 else f"{rounded:#.3g}"
 
 
 def as_json(about: dict[str, Any], rows: dict[str, Rounds]) -> str:
