@@ -53,6 +53,11 @@ class Scene:
         self.admin = AdminClient(self.config)
         self.create(TOPIC)
 
+    def klamm(self, *arguments: str) -> bool:
+        """Whether the command succeeds. Most commands also work with Kafka."""
+        command = [str(self.binary), *arguments, "--bootstrap-server", self.cluster.addresses]
+        return subprocess.run(command, capture_output=True, check=False).returncode == 0
+
     def create(self, topic: str, configs: dict[str, str] | None = None) -> None:
         new = NewTopic(topic, 1, 3, config={"min.insync.replicas": "2"} | (configs or {}))
         self.admin.create_topics([new])[topic].result()
@@ -213,8 +218,7 @@ def flipped_bit(scene: Scene) -> set[bytes]:
     node.start()
 
     def leads_again() -> bool:
-        elect = [str(scene.binary), "cluster", "elect", "--bootstrap-server", node.address]
-        subprocess.run(elect, capture_output=True, check=False)
+        scene.klamm("cluster", "elect")
         now = scene.admin.list_topics(TOPIC, 10).topics[TOPIC].partitions[0]
         return now.leader == partition.replicas[0]
 
@@ -226,8 +230,7 @@ def deleted_topic(scene: Scene) -> set[bytes]:
     scene.produce(VALUES)
     scene.admin.delete_topics([TOPIC])[TOPIC].result()
     wait_for(lambda: TOPIC not in scene.admin.list_topics(timeout=10).topics, "the deletion")
-    restore = [str(scene.binary), "topic", "restore", TOPIC, "--bootstrap-server", scene.cluster.address]
-    if subprocess.run(restore, capture_output=True, check=False).returncode:
+    if not scene.klamm("topic", "restore", TOPIC):
         # Kafka has no request that restores a topic, so its operator can only create it again.
         scene.create(TOPIC)
     return scene.read_from_beginning()
