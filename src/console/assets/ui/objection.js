@@ -17,7 +17,6 @@ export function useObjection(change) {
       throw error;
     });
   const check =
-    isObjected &&
-    html`<${Check} checked=${yes} onChange=${(is) => setObjected({ key, yes: is })}>Continue anyway<//>`;
+    isObjected && html`<${Check} checked=${yes} onChange=${(is) => setObjected({ key, yes: is })}>Continue anyway<//>`;
   return { yes, send, check };
 }
