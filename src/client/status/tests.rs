@@ -474,7 +474,7 @@ fn topics_that_grow_with_the_cluster_need_no_command() {
     for (nodes, words) in [
         ("1", "how to add nodes"),
         ("1 2", "add a third node"),
-        ("1 2 3", "The cluster adds them"),
+        ("1 2 3", "The cluster adds the replicas"),
     ] {
         let mut facts = facts(nodes, &["1/1/1"]);
         facts.growing = Some(["t".into()].into());
