@@ -24,8 +24,7 @@ from .rows import ROWS, Row, Section
 
 HERE = Path(__file__).resolve().parent
 SERVERS = ("kafka", "klamm", "floor", "durable-floor", "redis", "rabbitmq")
-# Without and with --real-server.
-RESULTS = ("docs/performance/results.json", "docs/performance/real-server.json")
+RESULTS = "docs/performance/results.json"
 # The durability of Kafka's default.
 FROM_MEMORY = {"log.flush.policy": "background"}
 Settings = dict[str, Any] | None
@@ -182,9 +181,8 @@ def earlier_part(path: Path, facts: dict[str, Any]) -> tuple[dict[str, Rounds], 
 
 
 def publish(root: Path) -> None:
-    first, second = (json.loads((root / it).read_text(encoding="utf-8")) for it in RESULTS)
-    measured = first["rows"] | second["rows"]
-    facts = first["about"] | {f"server_{key}": value for key, value in second["about"].items()}
+    stored = json.loads((root / RESULTS).read_text(encoding="utf-8"))
+    facts, measured = stored["about"], stored["rows"]
     plots.draw(measured, root / "docs/performance/ratios.svg")
     page.write(facts, measured, root)
     print("\n".join(goals.verdicts(measured)))
@@ -200,11 +198,9 @@ def main(root: Path, work: Path, doc: str) -> None:
         run = replace(run, rounds=1, slow_rounds=1)
     if not (args.quick and args.rows):
         run.check_room()
-    # Each section of the page has the figures of one whole run, never a mixture.
-    is_whole = not (args.rows or args.without or args.quick or args.binaries)
-    stored = work / (
-        f"whole-{Path(RESULTS[args.real_server]).name}" if is_whole else "results.json"
-    )
+    # The page has the figures of one whole run, never a mixture.
+    is_whole = not (args.rows or args.without or args.quick or args.binaries or args.real_server)
+    stored = work / ("whole-results.json" if is_whole else "results.json")
     facts, began = about(run, args.profile), time.monotonic()
     measured: dict[str, Rounds] = {}
     if args.resume:
@@ -221,7 +217,7 @@ def main(root: Path, work: Path, doc: str) -> None:
     chosen = [ROWS[id] for id in ROWS if id in (args.rows or whole) and id not in measured]
     measure_all(run, args, chosen, floor.resolve(), keep)
     if is_whole:
-        shutil.copy(stored, root / RESULTS[args.real_server])
+        shutil.copy(stored, root / RESULTS)
         publish(root)
     else:
         print("\n".join(goals.verdicts(measured)))
