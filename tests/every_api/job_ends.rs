@@ -151,7 +151,7 @@ fn cancelled_job_stays_cancelled_after_a_kill_and_repeats_no_other() {
     assert_eq!(worker.take(9), [(2, 1)]);
     worker.acknowledge(&[(2, ACCEPT)]).unwrap();
     assert_eq!(pending(&broker), ["1 scheduled 0", "0 scheduled 0"]);
-    assert_prints(&broker, "share skip workers jobs:0 1", "Cancelled");
+    assert_prints(&broker, "share skip workers jobs:0 1", "Canceled");
     broker.kill();
     broker.start_again();
     assert_eq!(pending(&broker), ["0 scheduled 0"]);
