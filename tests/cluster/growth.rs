@@ -1,5 +1,7 @@
 //! Nodes join a node that has data. Its topics, groups and clients keep working.
 
+use std::collections::BTreeSet;
+
 use crate::cluster::load::Load;
 use crate::support::cluster::Cluster;
 
@@ -89,9 +91,13 @@ fn topics_without_a_chosen_factor_survive_the_loss_of_the_first_node() {
     let controller = cluster.wait_for("a controller", || {
         cluster.node_of(cluster.quorum()?.leader_id.0)
     });
-    cluster.nodes[controller].kill();
-    cluster.nodes[controller].start_again();
-    cluster.wait_for_members();
+    // The producer knows only the first node, and asks for the others when it reconnects to it.
+    for node in BTreeSet::from([0, controller]) {
+        cluster.nodes[node].kill();
+        cluster.nodes[node].start_again();
+        cluster.wait_for_members();
+    }
+    load.wait_for_each_partition();
     cluster.runs("topic add-partitions later --num 1");
     cluster.runs("config alter --broker-defaults --delete-config reassignment.throttled.rate");
     for topic in ["orders", "automatic", "later"] {
