@@ -4,14 +4,11 @@ use std::io::Write;
 use std::net::TcpStream;
 
 use bytes::Bytes;
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use kafka_protocol::messages::{GroupId, OffsetCommitRequest, ProduceRequest};
+use kafka_protocol::messages::ProduceRequest;
 
 use crate::http::client::Http;
 use crate::support::cluster::Cluster;
-use crate::support::everyday::{batch, fetch_request, produce_request, text, topic_name};
+use crate::support::everyday::{batch, fetch_request, produce_request};
 use crate::support::node::{decode_response, request_frame};
 use crate::support::process::Launch;
 
@@ -127,6 +124,13 @@ fn empty_batches(count: usize) -> ProduceRequest {
 #[cfg(target_os = "linux")]
 #[test]
 fn small_requests_with_many_elements_take_turns() {
+    use kafka_protocol::messages::offset_commit_request::{
+        OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+    };
+    use kafka_protocol::messages::{GroupId, OffsetCommitRequest};
+
+    use crate::support::everyday::{text, topic_name};
+
     const ELEMENTS: usize = 40_000;
     let cluster = single_node(&[&SMALL_POOL[..], &["offsets.topic.num.partitions=1"]].concat());
     assert_eq!(cluster.connect(0).commit("g", "orders", 0), None);
