@@ -59,8 +59,8 @@ def install(release: Release, values: dict[str, Any]) -> None:
     assert release.spec["podManagementPolicy"] == "Parallel"
     pods = range(release.spec["replicas"])
     release.start(*reversed(pods))
-    # No name resolves yet. A single restored node needs none, and may be ready at once.
-    assert len(pods) == 1 or not any(release.is_ready(index) for index in pods)
+    # No name resolves yet. A restored node needs none, and may be ready at once.
+    assert "restore" in values or not any(release.is_ready(index) for index in pods)
     release.wait_until_ready(*pods)
 
 
