@@ -115,6 +115,12 @@ impl Catalog {
         names
     }
 
+    /// This snapshot and the earlier ones, in the order of [`Self::up_to`].
+    pub fn back_from(&self, name: SnapshotName) -> impl Iterator<Item = SnapshotName> {
+        let names = self.up_to(None).into_iter();
+        names.skip_while(move |it| *it != name)
+    }
+
     /// The oldest restore point whose objects must stay; `None` unless it belongs to the owner with this token.
     pub fn oldest_point(&self, token: Uuid, expiry: Expiry) -> Option<SnapshotName> {
         let points: Vec<SnapshotName> = self.points().collect();

@@ -10,6 +10,7 @@ use crate::cli::served::Served;
 use crate::support::cluster::Cluster;
 use crate::transactions::by_hand::{Speaks, Txn, patiently};
 use klamm_protocol::record::builder::Producer;
+use klamm_tier::format::names::SnapshotName;
 
 const RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
 const COMMITTED: &str = "--from-beginning -e --isolation-level read_committed";
@@ -91,6 +92,50 @@ fn a_deleted_topic_returns_with_its_offsets_configs_and_groups() {
     );
     site.at
         .fails(1, "topic restore orders", &["restored already"]);
+}
+
+#[test]
+fn a_deleted_topic_returns_from_a_restore_point_that_was_written_after_later_snapshots() {
+    for is_written_after_deletion in [false, true] {
+        let (mut site, directory) = Site::with_directory(&[DEFAULT_INTERVAL]);
+        let snapshots = || {
+            let paths = files(&directory.root().join("cluster")).into_iter();
+            let names = paths.filter_map(|it| SnapshotName::parse(it.file_name()?.to_str()?));
+            Vec::from_iter(names)
+        };
+        site.at.ok("topic create orders");
+        write(&mut site.client, "orders", 0..40);
+        assert_eq!(site.client.commit("billing", "orders", 10), None);
+        back_up(&site.at);
+        assert_eq!(site.client.commit("billing", "orders", 30), None);
+        back_up(&site.at);
+        let point = snapshots().into_iter().rfind(|it| it.is_point()).unwrap();
+        site.at.ok("topic create other");
+        await_uploads(&site.at, &directory, |it| has_topic(it, "other"));
+        let with_topic = *snapshots().last().unwrap();
+        site.client.delete_topic("orders");
+        await_uploads(&site.at, &directory, |it| !has_topic(it, "orders"));
+        site.node.kill();
+
+        // The restore point gets the number that it would have after slow uploads.
+        let last = match is_written_after_deletion {
+            true => *snapshots().last().unwrap(),
+            false => with_topic,
+        };
+        let later = snapshots().into_iter().filter(|it| *it > last);
+        let moves = later.map(|it| (it, it.number + 1));
+        for (name, number) in moves.chain([(point, last.number + 1)]) {
+            let [from, to] =
+                [name, SnapshotName { number, ..name }].map(|it| directory.root().join(it.path()));
+            fs::rename(from, to).unwrap();
+        }
+        site.start_again();
+        site.node.wait_until_it_says("uploading to the bucket");
+        site.at.ok("topic restore orders");
+        assert_reads(&mut site.client, "orders", 0..40);
+        let committed = patiently(|| site.client.committed("billing", "orders"));
+        assert_eq!(committed, Ok(30));
+    }
 }
 
 #[test]

@@ -50,7 +50,7 @@ impl Basis {
         let mut damaged = Vec::new();
         let mut point = None;
         if !points.is_empty() {
-            point = Some(first_intact(objects, &points, &mut damaged).await?);
+            point = Some(first_usable(objects, &points, options, &mut damaged).await?);
         } else if !options.is_latest
             && options.at.is_some()
             && let Some(oldest) = catalog.points().find(|name| Some(name.token) == token)
@@ -66,7 +66,7 @@ impl Basis {
         let takes_all = options.is_latest || point.is_none();
         let (name, snapshot) = match &point {
             Some((name, snapshot)) if !takes_all || *name == names[0] => (*name, snapshot.clone()),
-            _ => first_intact(objects, &names, &mut damaged).await?,
+            _ => first_usable(objects, &names, options, &mut damaged).await?,
         };
         damaged.sort();
         damaged.dedup();
@@ -204,6 +204,26 @@ impl Basis {
             uploads: registration.and_then(|it| it.uploads().cloned()),
             committed: Vec::new(),
         })
+    }
+}
+
+/// The first intact snapshot that [`RestoreOptions::before_deletion_of`] allows, or else the last one.
+async fn first_usable(
+    objects: &Objects,
+    mut names: &[SnapshotName],
+    options: &RestoreOptions,
+    damaged: &mut Vec<String>,
+) -> Result<(SnapshotName, Snapshot), RestoreError> {
+    loop {
+        let (name, snapshot) = first_intact(objects, names, damaged).await?;
+        let image = &snapshot.image;
+        let is_too_late = options.before_deletion_of.is_some_and(|id| {
+            image.topic_by_id(id).is_none() && image.bucket().deleted_at(id).is_some()
+        });
+        names = &names[names.iter().take_while(|it| **it != name).count() + 1..];
+        if !is_too_late || names.is_empty() {
+            return Ok((name, snapshot));
+        }
     }
 }
 

@@ -231,9 +231,7 @@ fn in_snapshot(
         .filter(|_| topic.is_in_trash());
     let deleted_ms = deleted.map(|it| it.since_ms);
     let has_all = |point: SnapshotName| {
-        point.kind == SnapshotKind::Point
-            && point.number <= snapshot.number
-            && deleted_ms.is_some_and(|it| it < point.time)
+        point.kind == SnapshotKind::Point && deleted_ms.is_some_and(|it| it < point.time)
     };
     AbsentTopic {
         id: topic.id,
@@ -241,7 +239,7 @@ fn in_snapshot(
         partitions: topic.partitions.len(),
         bytes: manifests.map(|it| it.bytes).sum(),
         last_seen_ms: deleted_ms.unwrap_or_else(|| last_time(catalog, snapshot)),
-        is_whole: catalog.points().any(has_all),
+        is_whole: catalog.back_from(snapshot).any(has_all),
         snapshot: Some(snapshot),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::RestoreError;
 use super::snapshots::refused;
-use klamm_base::ids::TimestampMs;
+use klamm_base::ids::{TimestampMs, TopicId};
 use klamm_client::times::shown;
 use klamm_client::words::{size, span};
 
@@ -21,6 +21,8 @@ pub struct RestoreOptions {
     pub topics: Vec<String>,
     /// Ignores snapshots with higher numbers. A restore point appears some time after its cut.
     pub last_snapshot: Option<u64>,
+    /// Ignores the snapshots in which this topic is deleted.
+    pub before_deletion_of: Option<TopicId>,
     /// `schema.registry.topic`.
     pub registry_topic: Option<String>,
     /// The records of missing objects become gaps.

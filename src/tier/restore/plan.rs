@@ -314,10 +314,7 @@ async fn former_topics(
     catalog: &Catalog,
     basis: &Basis,
 ) -> Result<Option<(TimestampMs, Vec<String>)>, RestoreError> {
-    let mut earlier = catalog
-        .up_to(None)
-        .into_iter()
-        .skip_while(|name| *name != basis.name);
+    let mut earlier = catalog.back_from(basis.name);
     let Some(name) = earlier.find(|name| name.token != basis.name.token) else {
         return Ok(None);
     };

@@ -177,7 +177,9 @@ async fn origin_of(
     let is_left_out = is_of_former_owner && present.bucket().deleted_at(topic.id).is_none();
     let mut options = RestoreOptions {
         at: None,
-        last_snapshot: Some(snapshot.number),
+        // An earlier restore point has a higher number if it was still uploading.
+        last_snapshot: catalog.back_from(snapshot).map(|name| name.number).max(),
+        before_deletion_of: Some(topic.id),
         ..options
     };
     if is_left_out && !options.is_latest {
@@ -232,6 +234,7 @@ impl TopicPlan {
                 at: Some(restore.at_ms),
                 is_latest,
                 last_snapshot: Some(restore.last_snapshot as u64),
+                before_deletion_of: Some(id),
                 accepts_missing: restore.accepts_missing,
                 ..RestoreOptions::default()
             };
