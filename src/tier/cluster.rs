@@ -170,7 +170,8 @@ impl Tier {
         );
         let last = self.with_snapshots(|it| it.written.clone());
         let is_due = |last: &Written| {
-            last.image.offset() != image.offset()
+            // A restore point can have metadata that this node has yet to apply.
+            last.image.offset() < image.offset()
                 && (now.since(last.at) >= SNAPSHOT_INTERVAL
                     || (last.allowance.has_room(now)
                         && changes::matter_for_restore(&last.image, &image)))

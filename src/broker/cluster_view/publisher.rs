@@ -49,6 +49,10 @@ pub fn run(
     let mut caught_up = false;
     let mut deleted = HashSet::<TopicId>::new();
     while let Some(change) = changes.blocking_recv() {
+        debug_assert!(
+            change.new.offset() <= broker.controller.image().offset(),
+            "the broker is never ahead of the committed metadata"
+        );
         // This broker needs the addresses even before it is registered: for the controller.
         if !change.delta.brokers.is_empty() {
             broker.learn_addresses(&change.new);

@@ -188,13 +188,14 @@ impl State {
         };
         let new = Arc::new(self.image.clone());
         let old = std::mem::replace(&mut published.latest, new.clone());
+        // First, so that the broker never applies a change that the latest image lacks.
+        published.images.send_replace(new.clone());
         // During shutdown there is no receiver any more.
         let _ = published.changes.send(MetadataChange {
             old,
-            new: new.clone(),
+            new,
             delta: Arc::new(delta),
         });
-        published.images.send_replace(new);
     }
 
     fn apply(&mut self, entry: &Entry, delta: &mut MetadataDelta) -> Result<Applied, QuorumError> {
