@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
 };
 use klamm_base::ErrorCode;
 
+use crate::cli::terminal::Terminal;
 use crate::support::Client;
 use crate::support::cluster::Cluster;
 use crate::support::everyday::{batch, error, text, topic_name};
@@ -288,6 +289,19 @@ fn removed_node_is_rejected() {
     let request = UnregisterBrokerRequest::default().with_broker_id(2.into());
     let again = cluster.ask(0, 0, &request).unwrap();
     assert_ne!(again.error_code, 0, "it has registered again");
+}
+
+#[test]
+fn node_that_outlives_its_removal_ends_and_is_no_problem() {
+    let mut cluster = Cluster::start(2, &[]);
+    cluster.wait_for_members();
+    cluster.nodes[1].pause();
+    cluster.runs("cluster remove 2");
+    cluster.nodes[1].resume();
+    let (_, said) = cluster.nodes[1].wait();
+    assert!(said.contains("Node 2 was removed"), "{said}");
+    let status = Terminal::of(cluster.nodes[0].bootstrap()).run("cluster status");
+    assert_eq!(status.code, Some(0), "{}", status.stdout);
 }
 
 #[test]

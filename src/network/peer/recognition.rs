@@ -129,6 +129,11 @@ impl Peers {
         known.is_none_or(|known| *known == process_id)
     }
 
+    /// Whether this process is the last one that was recognized as node `id`.
+    pub fn has_recognized(&self, id: BrokerId, process_id: Uuid) -> bool {
+        self.state.lock().processes.get(&id) == Some(&process_id)
+    }
+
     /// Something else has answered at the address of member `id`. A single node of another cluster
     /// may be that member with an empty disk, so it learns that it is expected.
     pub(super) async fn met_other(&self, id: BrokerId, connection: &Connection, greeted: &Greeted) {

@@ -224,8 +224,11 @@ fn no_member(broker: &Broker, claim: &Claim, problem: &str, advice: &str) -> Ref
         problem: format!("{problem}, but it still connects from {}.", claim.from),
         advice: format!("Stop it, and keep it from starting again. {advice}"),
     };
-    let notices = broker.peers.notices();
-    notices.raise("removed-node", claim.id, concern);
+    // A process that has outlived its removal ends at this refusal. Only a restart needs an operator.
+    if !broker.peers.has_recognized(claim.id, claim.process_id) {
+        let notices = broker.peers.notices();
+        notices.raise("removed-node", claim.id, concern);
+    }
     let message = format!("{problem}. {advice}");
     (ErrorCode::BrokerIdNotRegistered, message)
 }
