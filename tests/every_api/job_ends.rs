@@ -9,7 +9,7 @@ use crate::cli::terminal::Terminal;
 use crate::support::Client;
 use crate::support::process::BrokerProcess;
 use crate::support::share::{ACCEPT, REJECT, RELEASE};
-use crate::support::waiting::eventually;
+use crate::support::waiting::{eventually, wait_until};
 
 const LONG_BACKOFF: &str = "share.retry.backoff.ms=900000";
 
@@ -154,7 +154,8 @@ fn cancelled_job_stays_cancelled_after_a_kill_and_repeats_no_other() {
     assert_prints(&broker, "share skip workers jobs:0 1", "Canceled");
     broker.kill();
     broker.start_again();
-    assert_eq!(pending(&broker), ["0 scheduled 0"]);
+    // The cancelled job is listed until its dead letter is written.
+    wait_until("one job is left", || pending(&broker) == ["0 scheduled 0"]);
     wait_for_row(&broker, json!({"lag": 0, "scheduled": 1}));
     klamm(&broker, "share skip workers jobs:0 0");
     let counts = json!({"skipped": 2});
