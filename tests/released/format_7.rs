@@ -47,6 +47,21 @@ fn cluster_is_restored_from_the_bucket_with_its_deleted_records() {
 }
 
 #[test]
+fn takeover_of_an_old_backup_succeeds_before_the_first_restore_point() {
+    let dir = unpack("0.7/bucket.tar.gz");
+    let mut cluster = restore(&dir, "");
+    let at = Terminal::of(cluster.bootstrap());
+    at.ok("config alter --broker-defaults --config remote.log.manager.copy.max.bytes.per.second=1");
+    for topic in ["a", "b"] {
+        at.ok(&format!("topic create {topic}"));
+        at.ok_with(&lines(0..1000, 0), &format!("produce {topic}"));
+    }
+    assert_eq!(at.json("backup take-over --yes")["is_late"], true);
+    at.fails(1, "backup status", &["No complete restore point"]);
+    cluster.nodes[0].kill();
+}
+
+#[test]
 fn node_restores_its_trash_and_continues_its_backup() {
     let dir = unpack("0.7/bucket.tar.gz");
     let mut cluster = start_with_bucket(&dir, "1");

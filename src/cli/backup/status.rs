@@ -91,6 +91,8 @@ impl TakeOver {
             }
         }
         format.print(&backup, || text(&backup))?;
+        // The takeover has succeeded, however long the first restore point takes.
+        backup.is_late = false;
         judge(&backup)
     }
 }
