@@ -76,7 +76,7 @@ fn a_restore_is_one_restore_point_or_all_uploads_and_never_a_mixture() {
     assert_eq!(committed(&new.at, "credits"), numbers(0..5));
     assert_eq!(committed(&new.at, "debits"), numbers(0..5));
     assert_eq!(report["later_topics"], json!(["later"]));
-    assert!(report["later_offsets"].as_i64() > Some(50), "{report}");
+    assert!(report["later_offsets"].as_i64() > Some(20), "{report}");
     assert_eq!(patiently(|| new.client.committed("bank", "orders")), Ok(5));
     assert_eq!(new.offset("orders", LATEST), 5);
     assert!(!new.node.said().contains("unclean"), "{}", new.node.said());

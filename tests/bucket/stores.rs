@@ -223,9 +223,10 @@ fn a_store_with_wrong_ranges_fails_every_check_and_keeps_the_records_on_disk() {
     for ranges in [Ranges::Ignored, Ranges::FromStart] {
         let (mut site, mock) = Site::with_mock(&[DEFAULT_INTERVAL, "log.segment.bytes=4194304"]);
         mock.state().ranges = ranges;
-        site.at.ok(&format!("topic create t {TIERED}"));
-        // They fill more than one chunk.
+        site.at.ok(&format!("topic create t {PAUSED}"));
+        // They become one part with more than one chunk.
         write(&mut site.client, "t", 0..40);
+        site.at.ok(&format!("topic alter t {RESUMED}"));
         site.at.fails(1, "backup now", &[SAYS]);
         site.await_offset("t", LAST_UPLOADED, 39);
         site.node.wait_until_it_says("cannot read back");

@@ -46,7 +46,8 @@ fn every_route_needs_a_login_and_rights() {
         let path = format!("/topics/t/partitions{path}");
         rights.check("GET", &path, "", Denied::Refused);
     }
-    let settings = json!({"name": "a"});
+    // The audit record of an automatic commit would count for whichever route is being checked.
+    let settings = json!({"name": "a", "auto.commit.enable": "false"});
     rights.check("POST", "/consumers/g", settings, Denied::Refused);
     for (method, path, body) in [
         ("POST", "/subscription", json!({"topics": ["t"]})),
