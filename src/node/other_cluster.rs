@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
@@ -45,7 +46,9 @@ enum Found {
     OwnCluster,
     Other(OtherCluster),
     /// No node of any cluster answers.
-    Nothing,
+    Nothing {
+        timed_out: Vec<Address>,
+    },
 }
 
 pub(super) struct Seeds {
@@ -80,13 +83,24 @@ impl Seeds {
     /// For a start. Returns whether the addresses must be [watched](Self::watch), because none has answered.
     pub async fn check(&self) -> Result<bool, OtherCluster> {
         let deadline = Instant::now() + RECALL_TIME;
+        let mut seen: Option<OtherCluster> = None;
         loop {
-            match self.look().await {
+            let other = match self.look().await {
                 Found::OwnCluster => return Ok(false),
-                Found::Nothing => return Ok(!self.addresses.is_empty()),
-                Found::Other(other) if Instant::now() >= deadline => return Err(other),
-                Found::Other(_) => sleep(TIMEOUT).await,
+                Found::Other(other) => other,
+                // A late answer does not show that the other cluster is gone.
+                Found::Nothing { timed_out } => {
+                    match seen.filter(|it| timed_out.contains(&it.address)) {
+                        Some(other) => other,
+                        None => return Ok(!self.addresses.is_empty()),
+                    }
+                }
+            };
+            if Instant::now() >= deadline {
+                return Err(other);
             }
+            seen = Some(other);
+            sleep(TIMEOUT).await;
         }
     }
 
@@ -121,36 +135,37 @@ impl Seeds {
 
     async fn look(&self) -> Found {
         let answers = join_all(self.addresses.iter().map(|it| self.ask(it))).await;
-        if answers.iter().flatten().any(|id| *id == self.cluster_id) {
-            return Found::OwnCluster;
+        let (mut other, mut timed_out) = (None, Vec::new());
+        for (address, answer) in self.addresses.iter().cloned().zip(answers) {
+            match answer {
+                Ok(Some(id)) if id == self.cluster_id => return Found::OwnCluster,
+                Ok(Some(theirs)) => {
+                    other.get_or_insert(OtherCluster {
+                        address,
+                        theirs,
+                        own: self.cluster_id.clone(),
+                    });
+                }
+                Ok(None) => {}
+                Err(_) => timed_out.push(address),
+            }
         }
-        let other = self
-            .addresses
-            .iter()
-            .zip(answers)
-            .find_map(|(address, id)| {
-                Some(OtherCluster {
-                    address: address.clone(),
-                    theirs: id?,
-                    own: self.cluster_id.clone(),
-                })
-            });
-        other.map_or(Found::Nothing, Found::Other)
+        other.map_or(Found::Nothing { timed_out }, Found::Other)
     }
 
     /// The id of the cluster at an address. Another cluster may differ from this one in TLS.
-    async fn ask(&self, address: &Address) -> Option<String> {
+    async fn ask(&self, address: &Address) -> Result<Option<String>, Elapsed> {
         let ask_with = async |tls: Option<TlsClient>| {
             let asking =
                 async { cluster_id_at(&open(address, -1, tls, &self.resolver).await?).await };
-            timeout(TIMEOUT, asking).await.ok()
+            timeout(TIMEOUT, asking).await
         };
         let answer: Result<Option<String>, ClientError> = match ask_with(self.tls.clone()).await? {
             Err(_) if self.tls.is_some() => ask_with(None).await?,
             Err(_) => ask_with(TlsClient::unverified().ok()).await?,
             answer => answer,
         };
-        answer.ok().flatten().filter(|id| !id.is_empty())
+        Ok(answer.ok().flatten().filter(|id| !id.is_empty()))
     }
 }
 
@@ -170,6 +185,6 @@ pub async fn check_directory(disk: &dyn Disk, config: &BrokerConfig) -> Result<(
     };
     match seeds.look().await {
         Found::Other(other) => Err(format!("{other}. {ADVICE}")),
-        Found::OwnCluster | Found::Nothing => Ok(()),
+        Found::OwnCluster | Found::Nothing { .. } => Ok(()),
     }
 }
