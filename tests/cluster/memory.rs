@@ -5,6 +5,7 @@ use std::net::TcpStream;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ProduceRequest;
+use parking_lot::Mutex;
 
 use crate::http::client::Http;
 use crate::support::cluster::Cluster;
@@ -20,6 +21,9 @@ const SMALL_POOL: [&str; 3] = [
 
 /// Unoptimized code writes base64 much faster than text.
 const BINARY: &str = "application/vnd.kafka.binary.v2+json";
+
+/// Each test that holds it keeps a core busy for seconds. Together, they would make each other's requests time out.
+static HEAVY: Mutex<()> = Mutex::new(());
 
 fn produce(bytes: usize, acks: i16) -> ProduceRequest {
     produce_request("orders", 0, acks, batch(&[&vec![b'x'; bytes]]))
@@ -132,6 +136,7 @@ fn small_requests_with_many_elements_take_turns() {
     use crate::support::everyday::{text, topic_name};
 
     const ELEMENTS: usize = 40_000;
+    let _alone = HEAVY.lock();
     let cluster = single_node(&[&SMALL_POOL[..], &["offsets.topic.num.partitions=1"]].concat());
     assert_eq!(cluster.connect(0).commit("g", "orders", 0), None);
     let topic = OffsetCommitRequestTopic::default()
@@ -188,6 +193,7 @@ fn request_behind_a_waiting_fetch_keeps_no_memory_for_its_work() {
 #[test]
 fn no_node_keeps_copies_of_a_large_record() {
     const RECORD: usize = 40_000_000;
+    let _alone = HEAVY.lock();
     let cluster = Cluster::start(3, &["message.max.bytes=50000000"]);
     cluster.runs("topic create orders --replica-assignment 1:2:3");
     cluster.write("orders", 1);
@@ -212,6 +218,7 @@ fn no_node_keeps_copies_of_a_large_record() {
 fn http_readers_of_large_records_take_turns() {
     const RECORD: usize = 30_000_000;
     const READERS: usize = 24;
+    let _alone = HEAVY.lock();
     let cluster = single_node(&["message.max.bytes=50000000"]);
     cluster.connect(0).call(9, &produce(RECORD, 1));
     let (node, address) = (&cluster.nodes[0], cluster.nodes[0].address());
@@ -233,6 +240,7 @@ fn http_readers_of_large_records_take_turns() {
 
 #[test]
 fn record_that_takes_most_of_a_users_share_of_responses_can_be_read_over_http() {
+    let _alone = HEAVY.lock();
     let cluster = single_node(&["message.max.bytes=60000000"]);
     cluster.connect(0).call(9, &produce(52_000_000, 1));
     let read = Http::to(cluster.nodes[0].address())
@@ -244,6 +252,7 @@ fn record_that_takes_most_of_a_users_share_of_responses_can_be_read_over_http() 
 
 #[test]
 fn console_page_has_more_large_records_than_fit_into_memory_at_once() {
+    let _alone = HEAVY.lock();
     let cluster = single_node(&["message.max.bytes=50000000"]);
     cluster.create_topic(0, "files", 8, 1);
     let records = batch(&[&vec![0xff; 35_000_000]]);
