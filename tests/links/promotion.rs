@@ -118,8 +118,9 @@ fn forwarded_writes_are_stored_once_across_a_promotion() {
         Err(ErrorCode::OutOfOrderSequenceNumber)
     );
     let mut txn = Txn::init(&mut target.client, "x", Speaks::V2);
+    let transactional = txn.batch("t", 0, "x");
     assert_eq!(
-        txn.send(&mut target.client, "t", 0, "x"),
+        txn.produce_as(&mut target.client, 12, "t", 0, transactional),
         Err(ErrorCode::NotEnoughReplicas)
     );
 
