@@ -56,9 +56,9 @@ fn a_restore_is_one_restore_point_or_all_uploads_and_never_a_mixture() {
     write(&mut site.client, "orders", 5..45);
     (5..40).for_each(|number| transfer(&mut txn, &mut site.client, number));
     await_uploads(&site.at, &directory, |it| {
-        ["debits", "orders"]
+        [("debits", 60), ("orders", 30)]
             .iter()
-            .all(|topic| offsets_of(it, topic).is_some_and(|it| it.end > 30))
+            .all(|(topic, end)| offsets_of(it, topic).is_some_and(|it| it.end > *end))
             && has_topic(it, "later")
     });
     let before_the_mistake = Clock::system().wall_ms();
@@ -76,7 +76,7 @@ fn a_restore_is_one_restore_point_or_all_uploads_and_never_a_mixture() {
     assert_eq!(committed(&new.at, "credits"), numbers(0..5));
     assert_eq!(committed(&new.at, "debits"), numbers(0..5));
     assert_eq!(report["later_topics"], json!(["later"]));
-    assert!(report["later_offsets"].as_i64() > Some(20), "{report}");
+    assert!(report["later_offsets"].as_i64() > Some(50), "{report}");
     assert_eq!(patiently(|| new.client.committed("bank", "orders")), Ok(5));
     assert_eq!(new.offset("orders", LATEST), 5);
     assert!(!new.node.said().contains("unclean"), "{}", new.node.said());
