@@ -21,7 +21,7 @@ use tokio::runtime::Runtime;
 use super::panics::PanicWatch;
 
 /// Longest time a test waits for anything.
-pub const DEADLINE: Duration = super::waiting::LIMIT;
+pub const DEADLINE: Duration = Duration::from_secs(30);
 
 /// A running node on a free port. Its data directory is removed when it is dropped, and any panic
 /// in it then fails the test.
