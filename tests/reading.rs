@@ -40,6 +40,19 @@ fn ready(http: SocketAddr) -> String {
     text
 }
 
+/// Fetches the intact start of a damaged segment, with retries like a consumer. While the node examines the damage, the
+/// segment's map fails again. A fetch that uses that map gets a storage error, or loses its connection.
+fn wait_for_first_records(node: &TestNode, topic: &str) {
+    let request = fetch_request(topic, 0, 0, 64 << 10);
+    let partition = support::waiting::eventually("the intact records", || {
+        let mut response = node.connect().try_call(11, &request).ok()?;
+        let partition = response.responses.remove(0).partitions.remove(0);
+        (partition.error_code != ErrorCode::KafkaStorageError.code()).then_some(partition)
+    });
+    assert_eq!(partition.error_code, 0);
+    assert!(partition.records.is_some_and(|records| !records.is_empty()));
+}
+
 #[test]
 fn records_cut_off_from_outside_fail_their_reads_and_nothing_else() {
     let node = TestNode::start(&["http.listener=127.0.0.1:0"]);
@@ -64,7 +77,7 @@ fn records_cut_off_from_outside_fail_their_reads_and_nothing_else() {
             assert_eq!(failed, Some(ErrorCode::KafkaStorageError), "{offset}");
         }
     }
-    assert!(client.try_fetch("cut", 0, 0, 64 << 10).is_ok());
+    wait_for_first_records(&node, "cut");
     assert_eq!(client.read_from("whole", 0, 0).len(), 20);
     assert_eq!(client.produce("whole", &[b"another"]), 20);
     let told = ready(http);
@@ -126,12 +139,7 @@ fn records_lost_while_they_are_sent_end_the_connection_and_the_next_fetch_has_th
     assert!(rest.len() < length, "the response cannot be whole");
     let failed = client.try_fetch("t", 0, 1900, 1 << 20).err();
     assert_eq!(failed, Some(ErrorCode::KafkaStorageError));
-    // The node now examines the damage. That fails the map again, and closes a connection that is sending from it.
-    let response = support::waiting::eventually("the intact records", || {
-        let request = fetch_request("t", 0, 0, 64 << 10);
-        node.connect().try_call(11, &request).ok()
-    });
-    assert_eq!(response.responses[0].partitions[0].error_code, 0);
+    wait_for_first_records(&node, "t");
 }
 
 #[test]
