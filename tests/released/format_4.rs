@@ -23,7 +23,7 @@ pub(super) fn assert_committed(cluster: &Cluster, topic: &str, expected: &str) {
     assert_eq!(read, expected, "{topic}");
 }
 
-fn wait_for_success(cluster: &Cluster, line: &str) {
+pub(super) fn wait_for_success(cluster: &Cluster, line: &str) {
     cluster.wait_for(line, || {
         let output = klamm(Some(&cluster.nodes[0]), line);
         output.status.success().then_some(())

@@ -1,7 +1,7 @@
 //! Data directories and the bucket of commit 5b23ffcb open with everything in them. `5b23ffcb/make`
 //! wrote the fixtures with that commit's binary, and describes them.
 
-use super::format_4::{assert_committed, bucket_url, restore, start_with_bucket};
+use super::format_4::{assert_committed, bucket_url, restore, start_with_bucket, wait_for_success};
 use super::format_5::assert_has_topic_and_group;
 use super::{lines, login, prints_the_same, start, unpack, wait_for_upgrade};
 use crate::cli::terminal::Terminal;
@@ -27,7 +27,8 @@ fn cluster_keeps_its_groups_its_transactions_and_its_skipped_job() {
 
     let at = Terminal::of(cluster.bootstrap());
     assert_eq!(at.ok("consume jobs --share-group workers -n 1"), "2\n");
-    // Its timeout has passed, so the coordinator aborts the open transaction.
+    assert_committed(&cluster, "payments", "committed\n");
+    wait_for_success(&cluster, "transaction fence open");
     assert_committed(&cluster, "payments", "committed\nplain\n");
     cluster.assert_replicas_are_equal("payments");
 }
