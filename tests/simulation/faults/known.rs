@@ -41,7 +41,8 @@ pub fn seed_of(bug: Bug) -> u64 {
         | Bug::CursorMovesInRefill
         | Bug::DeletionBeforeCommit
         | Bug::LateMarker => 1,
-        Bug::DeletionsBeforeOffsets | Bug::FollowerServesUncommitted | Bug::SharedProducerIds => 2,
+        Bug::DeletionsBeforeOffsets | Bug::FollowerServesUncommitted => 2,
+        Bug::SharedProducerIds => 3,
         Bug::IncompleteProducerState => 19,
         Bug::KeyFreedEarly => 26,
         Bug::MissingLogIsComplete => 32,
