@@ -36,7 +36,8 @@ pub fn jars() -> Option<String> {
 
 fn java(jars: &str, class: &str) -> Command {
     let mut command = Command::new("java");
-    command.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", jars, class]);
+    command.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+    command.args(["-cp", jars, class]);
     command
 }
 

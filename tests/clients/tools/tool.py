@@ -19,13 +19,11 @@ JAVA = [
     # The compression libraries otherwise cause warnings in the output that the tests compare.
     "--enable-native-access=ALL-UNNAMED",
     "--sun-misc-unsafe-memory-access=allow",
-    # With a class archive, the JVM logs an error because the JDK's own archive lacks native access.
-    "-Xlog:cds=off",
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
 ]
 JARS = ":".join(sorted(map(str, Path(os.environ["KAFKA_JARS"]).glob("*.jar"))))
-# A class data sharing archive. It cuts the JVM's startup time by a third.
-LOADED = WORK / "tools.jsa"
+# The JVM's ahead-of-time cache. It shortens the start of each tool.
+LOADED = WORK / "tools.aot"
 LIMIT = 120
 CLASSES = {
     "acls": "AclCommand",
@@ -62,7 +60,7 @@ def command(tool: str, *words: str, bootstrap: bool = True) -> list:
     main = f"org.apache.kafka.tools.{CLASSES[tool]}"
     where = ["--bootstrap-server", ADDRESSES] if bootstrap else []
     options = [*words, *where] if tool == "cluster" else [*where, *words]  # its verb comes first
-    return [*JAVA, f"-XX:SharedArchiveFile={LOADED}", "-cp", JARS, main, *map(str, options)]
+    return [*JAVA, f"-XX:AOTCache={LOADED}", "-cp", JARS, main, *map(str, options)]
 
 
 def run(tool: str, *words: str, given: str = "", status: int = 0, bootstrap: bool = True) -> str:
@@ -83,11 +81,9 @@ def run(tool: str, *words: str, given: str = "", status: int = 0, bootstrap: boo
 
 
 def quicken() -> None:
-    """Creates the class archive by running one tool that loads the commonly used classes."""
-    words = [
-        f"-XX:ArchiveClassesAtExit={LOADED}" if "SharedArchive" in word else word
-        for word in command("consumer-groups", "--list")
-    ]
+    """Creates the ahead-of-time cache by running one tool that loads the commonly used classes."""
+    words = command("consumer-groups", "--list")
+    words = [word.replace("-XX:AOTCache=", "-XX:AOTCacheOutput=") for word in words]
     subprocess.run(words, stdout=subprocess.DEVNULL, stderr=subprocess.STDOUT, timeout=LIMIT)
 
 
