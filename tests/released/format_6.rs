@@ -28,6 +28,10 @@ fn cluster_keeps_its_groups_its_transactions_and_its_skipped_job() {
     let at = Terminal::of(cluster.bootstrap());
     assert_eq!(at.ok("consume jobs --share-group workers -n 1"), "2\n");
     assert_committed(&cluster, "payments", "committed\n");
+    wait_for_success(&cluster, "transaction describe open");
+    let described = at.ok("transaction describe open --output json");
+    let described: serde_json::Value = serde_json::from_str(&described).unwrap();
+    assert_eq!(described[0]["timeout_ms"], 60_000, "{described}");
     wait_for_success(&cluster, "transaction fence open");
     assert_committed(&cluster, "payments", "committed\nplain\n");
     cluster.assert_replicas_are_equal("payments");
