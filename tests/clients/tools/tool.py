@@ -84,7 +84,7 @@ def quicken() -> None:
     """Creates the ahead-of-time cache by running one tool that loads the commonly used classes."""
     words = command("consumer-groups", "--list")
     words = [word.replace("-XX:AOTCache=", "-XX:AOTCacheOutput=") for word in words]
-    subprocess.run(words, stdout=subprocess.DEVNULL, stderr=subprocess.STDOUT, timeout=LIMIT)
+    subprocess.run(words, capture_output=True, timeout=LIMIT, check=True)
 
 
 def has(text: str, *patterns: str) -> None:
