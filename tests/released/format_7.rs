@@ -52,10 +52,12 @@ fn takeover_of_an_old_backup_succeeds_before_the_first_restore_point() {
     let mut cluster = restore(&dir, "");
     let at = Terminal::of(cluster.bootstrap());
     at.ok("config alter --broker-defaults --config remote.log.manager.copy.max.bytes.per.second=1");
-    for topic in ["a", "b"] {
-        at.ok(&format!("topic create {topic}"));
-        at.ok_with(&lines(0..1000, 0), &format!("produce {topic}"));
-    }
+    at.ok_with(&lines(0..1000, 0), "produce trimmed");
+    // After a restart, waiting records count as old as the backup. Both this topic and
+    // __consumer_offsets have some, and the rate lets only one of the two upload them.
+    cluster.nodes[0].stop();
+    let mut cluster = start_with_bucket(&dir, "restored");
+    let at = Terminal::of(cluster.bootstrap());
     assert_eq!(at.json("backup take-over --yes")["is_late"], true);
     at.fails(1, "backup status", &["No complete restore point"]);
     cluster.nodes[0].kill();
